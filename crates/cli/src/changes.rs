@@ -5,7 +5,9 @@ use crate::failure::CallError;
 /// The results of a command's writes.
 #[derive(Default)]
 pub(crate) struct Changes {
+    /// The writes that succeeded.
     done: Tally,
+    /// The writes that got no reply, and that the server may have executed.
     unknown: Tally,
     /// Replaces the tallies, for a command that counts its pipelined writes itself.
     pub own_summary: Option<String>,
@@ -14,6 +16,7 @@ pub(crate) struct Changes {
 #[derive(Default)]
 struct Tally {
     count: u64,
+    /// The operation and target of the latest write, in backquotes.
     last: String,
 }
 
@@ -28,7 +31,8 @@ impl Tally {
 }
 
 impl Changes {
-    /// Notes the result of an operation on a path or another target, which may be empty.
+    /// Records the result of a write. `target` is a path, a session or an address, or empty. A
+    /// write that has definitely failed is not recorded, because it has changed nothing.
     pub(crate) fn note(&mut self, operation: &str, target: &str, error: Option<&CallError>) {
         let tally = match error {
             None => &mut self.done,

@@ -83,7 +83,8 @@ impl Console {
 
     /// Writes to standard output. A signal truncates a long text on a terminal, which may be slow.
     fn write(&self, streams: &mut Streams, bytes: &[u8]) {
-        // A text that begins after the signal is the command's report.
+        // If a signal is already pending, this text is the interrupted command's report, which must
+        // not be truncated.
         if !self.prints_to_terminal || interrupt::is_pending() {
             return ok_or_exit(streams.out.write_all(&self.escape(bytes)));
         }
@@ -239,7 +240,8 @@ pub(crate) fn event_json(event: &Event) -> Value {
 fn ok_or_exit(written: std::io::Result<()>) {
     match written {
         Ok(()) => {}
-        // Ctrl-C also kills the reader of a pipe. The report and the exit status must not be lost.
+        // Ctrl-C also kills the reader of a pipe. Exiting here would lose the interrupted command's
+        // report on standard error, and its exit status.
         Err(_) if interrupt::is_pending() => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {

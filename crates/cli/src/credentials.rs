@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A longer file was named by mistake. It may be endless, as `/dev/zero` is.
+/// The size limit of the file. It stops the read if the user names a wrong file, such as the
+/// endless `/dev/zero`.
 const MAX_BYTES: usize = 64 << 10;
 
 /// `USER:PASSWORD`, which debug output hides.
@@ -21,16 +22,17 @@ impl std::fmt::Debug for Credentials {
 /// Why a credentials file is unusable. Messages never quote its content.
 #[derive(Debug)]
 pub enum CredentialsError {
-    /// It cannot be read.
+    /// The file cannot be read.
     Io(io::Error),
-    /// Its content is invalid, as this message says.
+    /// The file's content is invalid. The string is the error message.
     Invalid(String),
 }
 
 /// Reads `USER:PASSWORD`.
 ///
 /// # Errors
-/// The file is unreadable or has anything else. ZooKeeper's AdminServer rejects spaces.
+/// The file is unreadable, or is not one `USER:PASSWORD` in printable ASCII. Spaces are refused
+/// because ZooKeeper's AdminServer rejects them.
 pub fn read(file: &Path) -> Result<String, CredentialsError> {
     let mut bytes = Vec::new();
     File::open(file)

@@ -18,7 +18,8 @@ use signal_hook::consts::SIGINT;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// After this time, any key cancels a completion. Ctrl-C is an ordinary key while a line is edited.
+/// After a completion has waited this long for the server, any key cancels it. A signal cannot
+/// cancel it, because Ctrl-C is an ordinary key while a line is edited.
 const COMPLETION_WAIT: Duration = Duration::from_secs(1);
 
 /// Reads lines from the terminal.
@@ -83,8 +84,9 @@ struct PathHelper {
     columns: usize,
 }
 
-/// Accepts every line. The editor calls this on Enter, before Ctrl-C raises signals again: an
-/// earlier signal was not meant for this command, and a later one is.
+/// Accepts every line, and clears a pending SIGINT. The editor calls this on Enter, while Ctrl-C is
+/// still an ordinary key. A signal from before this point was therefore not meant for the new
+/// command, and any later signal is.
 impl Validator for PathHelper {
     fn validate(&self, _: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         interrupt::reset();
@@ -156,7 +158,8 @@ impl PathHelper {
             return Vec::new();
         };
 
-        // The editor prints them itself. Servers refuse control characters in paths.
+        // The editor prints the names without the console's escaping, so drop those with control
+        // characters. No valid name is lost, because servers refuse such characters in paths.
         names.retain(|name| name.starts_with(prefix) && !name.contains(char::is_control));
         sort(&mut names);
         names

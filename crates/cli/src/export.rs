@@ -19,18 +19,19 @@ const CONTAINER_OWNER: i64 = i64::MIN;
 /// The `ephemeralOwner` of a TTL znode without its time to live. The session ids of ZooKeeper 3.4.5
 /// also begin with 0xff, but do not continue with two zero bytes.
 const TTL_FLAG: i64 = 0xff << 56;
+/// The bits of a TTL znode's `ephemeralOwner` that hold the time to live, in milliseconds.
 pub(crate) const TTL_MASK: i64 = 0xff_ffff_ffff;
 
 /// The kind of a znode, which its `ephemeralOwner` encodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It stays until a client deletes it.
+    /// The znode stays until a client deletes it.
     Persistent,
-    /// The server deletes it after its last child.
+    /// The server deletes the znode after its last child is deleted.
     Container,
-    /// It has this time to live, in milliseconds.
+    /// The znode has this time to live, in milliseconds.
     Ttl(i64),
-    /// It is deleted with this session.
+    /// The znode is deleted when the session with this id closes or expires.
     Ephemeral(i64),
 }
 
@@ -95,7 +96,8 @@ pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
     if root == "/" { path.trim_end_matches('/') } else { &path[root.len()..] }
 }
 
-/// Returns whether a znode is the server's own, which does not belong in another ensemble.
+/// Returns whether an export of `root` omits `path` because it is in `/zookeeper`, which does not
+/// belong in another ensemble. Nothing is omitted if `root` itself begins with `/zookeeper`.
 pub fn is_system_znode(root: &str, path: &str) -> bool {
     let below =
         path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

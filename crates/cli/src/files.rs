@@ -104,8 +104,10 @@ impl Write for Interruptible {
     }
 }
 
-/// The rest of a piped script. Part of it may be in the buffer of `Stdin`, which `poll` does not
-/// see. A thread that is left behind steals no input, since the process exits after the signal.
+/// Standard input that is not a terminal, such as the rest of a piped script. Part of the input may
+/// already be in the buffer of `Stdin`, which `poll` does not see. So if `poll` reports no input, a
+/// separate thread does the read. A signal leaves that thread blocked, which is harmless because
+/// the process then exits.
 struct PipedInput;
 
 impl Read for PipedInput {

@@ -76,7 +76,7 @@ impl<R: BufRead> Response<R> {
     /// Reads the body, up to 64 MiB.
     ///
     /// # Errors
-    /// It is truncated or not UTF-8.
+    /// The body is truncated or not UTF-8.
     pub fn text(self) -> io::Result<String> {
         io::read_to_string(self.take(MAX_TEXT_BYTES))
     }
@@ -85,7 +85,7 @@ impl<R: BufRead> Response<R> {
         let mut limited = (&mut self.stream).take(MAX_HEAD_BYTES as u64);
         let mut line = Vec::new();
         limited.read_until(b'\n', &mut line)?;
-        // The end of the previous chunk.
+        // Skip the CRLF that ends the previous chunk.
         if line == b"\r\n" {
             line.clear();
             limited.read_until(b'\n', &mut line)?;

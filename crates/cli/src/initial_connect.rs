@@ -3,6 +3,9 @@
 //! Like ZooKeeper's clients, the driver fails pending requests after each failed connection
 //! attempt. Without this wait, a single command would fail at random whenever one listed server is
 //! down. Connection errors are reported only if all attempts fail.
+//!
+//! A *round* is one connection attempt to each server address. This module learns about attempts
+//! and rounds from the driver's log lines.
 
 use crate::console::Console;
 use crate::interrupt;
@@ -30,17 +33,19 @@ struct Progress {
     has_connected: bool,
     /// Whether the session has expired, was closed or has failed to authenticate.
     has_ended: bool,
-    /// Whether each address has failed.
+    /// Whether all addresses have failed, so that requests no longer wait.
     have_all_failed: bool,
     is_first_round_over: bool,
     /// The log lines of failed attempts that have not been reported yet.
     unreported: Vec<String>,
+    /// The reasons that have been printed, so that none is printed twice.
     reported: BTreeSet<String>,
 }
 
 impl Progress {
-    /// Ends a round, and returns whether to wait for the next. In the first, several addresses
-    /// share the session timeout, so one that timed out may just be slow.
+    /// Ends a round, and returns whether requests should wait for another. They do after a first
+    /// round with several attempts of which one timed out: each address got only a share of the
+    /// session timeout, so that server may just be slow.
     fn end_round(&mut self) -> bool {
         let is_first = !std::mem::replace(&mut self.is_first_round_over, true);
         let mut attempts = self.unreported.iter().filter(|line| line.starts_with("Socket "));
@@ -99,8 +104,10 @@ impl InitialConnect {
         }
     }
 
-    /// Waits for the end of the round. Returns false if it ends during the wait without a
-    /// connection. A request that comes later makes the client try again.
+    /// Waits until the client has connected or all addresses have failed, and returns whether the
+    /// caller may submit its request. Returns false if the attempts fail, or a signal arrives,
+    /// during this wait. If they had failed before, returns true at once, and the request waits for
+    /// the client's next attempt.
     pub(crate) fn wait(&self) -> bool {
         let progress = self.progress();
         if progress.have_all_failed {
@@ -138,7 +145,8 @@ impl InitialConnect {
 
     fn report(&self, progress: &mut Progress) {
         for line in std::mem::take(&mut progress.unreported) {
-            // Finding the reason may query the server, while a command waits for the lock.
+            // `reason` may query the server, and the command waits for the `progress` lock
+            // meanwhile. So a signal must be able to abandon the query.
             let Some(reason) = interrupt::run(move || reason(&line)) else { return };
             if progress.reported.insert(reason.clone()) {
                 self.console.error(&format!("oxkeeper cli: {reason}"));

@@ -5,6 +5,9 @@
 //! that were sent. The command thus fails through its ordinary error paths, and can report what it
 //! has done. An interactive shell survives SIGINT. Otherwise the process then dies of the signal,
 //! so that a calling script stops, too.
+//!
+//! A signal is *fatal* if it terminates the process: SIGTERM always, and SIGINT unless the shell is
+//! interactive.
 
 use crate::failure::{ABANDONED, CANCELLED, CallError};
 use oxkeeper_base::unpoisoned;
@@ -50,8 +53,9 @@ impl State {
         }
     }
 
-    /// Takes the next step to stop the command, and returns whether a signal is still pending. The
-    /// lock keeps this from hitting the requests of the following command.
+    /// Takes the next step to stop the command, and returns whether a command is still running with
+    /// a signal pending. `is_repeated` means that a further signal has arrived. The caller holds
+    /// the state's lock, so the next command cannot begin and have its requests cancelled.
     fn stop_command(&mut self, is_repeated: bool) -> bool {
         if !is_pending() {
             return false;
@@ -77,7 +81,8 @@ fn state() -> MutexGuard<'static, State> {
 }
 
 fn exit(signal: i32) -> ! {
-    // The first process of a container cannot die of its own signal.
+    // The kernel does not apply a signal's default action to PID 1, as in a container. That process
+    // exits with the status that a shell reports for the signal.
     if process::id() != 1 {
         let _ = low_level::emulate_default_handler(signal);
     }
@@ -86,7 +91,7 @@ fn exit(signal: i32) -> ! {
 
 /// Installs the signal handlers and starts their thread.
 pub(crate) fn install() -> io::Result<()> {
-    // signal-hook drops a signal that arrives during its registration.
+    // signal-hook drops a signal that arrives during registration, so block both until then.
     block_signals(&[SIGINT, SIGTERM], true);
     let mut handled = Vec::new();
     for (signal, has_arrived) in [(SIGINT, &HAS_SIGINT), (SIGTERM, &HAS_SIGTERM)] {

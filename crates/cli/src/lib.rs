@@ -105,7 +105,8 @@ fn connect(invocation: &Invocation, console: &Arc<Console>) -> Result<(Session, 
         console.error(&format!("oxkeeper cli: {remark}"));
     }
 
-    // The shell has commands that ask servers without this session.
+    // `top` also runs inside the shell. It connects to servers without this session, and takes its
+    // security settings from the process-wide value.
     target.security.clone().set_for_process();
     target.properties.apply_address_preference();
     handle_signals()?;
@@ -120,7 +121,7 @@ fn run_top(invocation: &Invocation, tokens: &[String], is_terminal: bool) -> Res
     session::reject_dns_srv(&invocation.servers)?;
 
     handle_signals()?;
-    // The terminal is restored before a signal takes effect.
+    // Defer fatal signals until `reset`, so that `top` can restore the terminal first.
     interrupt::begin_command();
     let result = top::run(&invocation.servers, tokens, &properties, is_terminal);
     interrupt::reset();

@@ -118,8 +118,8 @@ fn overview() -> String {
 
 /// Returns the options before the command.
 pub fn options() -> Vec<Entry> {
-    // The text of `--help` has a line for each: a tab, the option with its value, at least two
-    // blanks, the description.
+    // The text of `--help` has a line for each option: a tab, the option with its value, at least
+    // two spaces, and the description.
     let lines =
         invocation::OPTIONS.lines().filter_map(|line| line.strip_prefix('\t')?.split_once("  "));
     lines

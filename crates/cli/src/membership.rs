@@ -53,6 +53,7 @@ struct Member {
     election_port: i32,
     is_observer: bool,
     client: Option<(String, i32)>,
+    /// The host and port for TLS clients.
     secure_client: Option<(String, i32)>,
 }
 
@@ -133,7 +134,7 @@ fn parse_client(
         [host, port] => (host.as_str(), port),
         _ => return Err(malformed()),
     };
-    // Java prints another variable here, which is still null.
+    // Java's message prints the wrong variable as the host, and that variable is still null.
     let port = text::java_number(port, 10)
         .map_err(|_| MembersError::Port { host: "null".to_owned(), port: port.clone() })?;
     Ok((java_host(host), port))
@@ -149,6 +150,7 @@ fn host_and_rest(text: &str) -> Result<Vec<String>, MembersError> {
     };
 
     let mut fields = vec![host.to_owned()];
+    // Skip the character after `]`, without checking that it is a colon.
     match rest.char_indices().nth(1) {
         Some((at, _)) => {
             fields.extend(text::java_split(&rest[at..], ':').into_iter().map(str::to_owned))

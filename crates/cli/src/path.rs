@@ -6,13 +6,13 @@ pub(crate) enum PathError {
     /// The path is empty.
     #[error("Path length must be > 0")]
     Empty,
-    /// It does not begin with a slash.
+    /// The path does not begin with a slash.
     #[error("Path must start with / character")]
     Relative,
-    /// It ends with a slash.
+    /// The path ends with a slash.
     #[error("Path must not end with / character")]
     TrailingSlash,
-    /// It has an invalid component or character at this position, counted in UTF-16 units.
+    /// The path has an invalid component or character at the position `at`, in UTF-16 units.
     #[error("Invalid path string \"{path}\" caused by {reason} @{at}")]
     Invalid { path: String, at: usize, reason: &'static str },
 }

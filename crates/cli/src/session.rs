@@ -68,8 +68,9 @@ impl Session {
         reject_dns_srv(&target.servers)?;
         check_servers(&target.servers)?;
 
-        // Hadoop distributions give every user a JAAS file for the ticket cache, and Java's client
-        // continues without a ticket. Each `connect` looks again, since `kinit` may have run.
+        // Hadoop distributions give every user a JAAS file that uses the ticket cache, even a user
+        // without a ticket. Java's client then continues without SASL, and so does this one. Each
+        // `connect` checks again, because the user may have run `kinit` since.
         let mut security = target.security.clone();
         if let Some(reason) = security.disable_sasl_without_ticket() {
             console.error(&format!(
@@ -95,7 +96,8 @@ impl Session {
         }
 
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
-        // The event is printed before this returns.
+        // The event callback prints the connection event before it ends this wait, so the event
+        // precedes the command's output.
         if target.waits_for_connection
             && !session.initial_connect.wait_for_connection(wait)
             && !interrupt::is_pending()
@@ -149,7 +151,8 @@ impl Session {
         interrupt::check().and(result)
     }
 
-    /// Like [`Self::call`] for a write, whose result counts even after a signal.
+    /// Like [`Self::call`], for a write. The result is recorded for the report of an interrupted
+    /// command, and is returned even if a signal has arrived meanwhile.
     pub(crate) fn write<T>(
         &self,
         operation: &str,
@@ -177,7 +180,7 @@ impl Session {
         std::mem::take(&mut unpoisoned(self.changes.lock()))
     }
 
-    /// Makes a call of the driver. Errors contain `path`, unless it is empty.
+    /// Calls the driver without validating `path`. Errors contain `path`, unless it is empty.
     pub(crate) fn call_unchecked<T>(
         &self,
         path: &str,
@@ -190,7 +193,7 @@ impl Session {
         result.map_err(self.error_at(path))
     }
 
-    /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
+    /// Creates a znode, and returns its path. For a sequential znode, `path` may end with a slash.
     pub(crate) fn create(
         &self,
         path: &str,
@@ -217,8 +220,8 @@ impl Session {
             return self.write("delete", path, |zk| zk.delete(path, version));
         }
 
-        // As in Java this means the server's root, without the chroot. The server refuses to delete
-        // it.
+        // As in Java's client, `/` here means the server's root, even with a chroot. A raw request
+        // keeps the driver from adding the chroot. The server refuses to delete its root.
         let mut body = Vec::new();
         DeleteRequest { path: Some(path.into()), version }.write(&mut body);
         let operation = Operation::Raw { op: OpCode::DELETE, body: &body, watch: None };
@@ -325,7 +328,8 @@ impl Session {
 
     /// Removes a watch without waiting and without events, also after a signal.
     pub(crate) fn discard_watch(&self, path: &str, which: WatchesToRemove) {
-        // If the request fails, the server's watch is removed with the connection.
+        // Ask the server first, then remove the watch locally in any case. If the request fails,
+        // the server drops its watch when the connection closes.
         for is_local in [false, true] {
             let _ =
                 self.zk.handle().remove_watches(u64::MAX, &wire_text(path), which, None, is_local);
@@ -335,7 +339,7 @@ impl Session {
     /// Sends credentials without waiting for the answer. If the server refuses them, an event
     /// follows.
     pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) {
-        // This fails only if the session is over, of which there was an event.
+        // This fails only if the session has ended, which an event has already reported.
         let _ = self.zk.send_auth(scheme, credentials);
     }
 
@@ -407,7 +411,8 @@ fn java_code(code: ErrorCode, has_connected: bool, state: State) -> ErrorCode {
 /// Sorts strings as Java does, by UTF-16 units.
 pub(crate) fn sort(names: &mut [String]) {
     if names.iter().all(|name| name.bytes().all(|byte| byte < 0xee)) {
-        // Without characters from U+E000 on, bytes and units have the same order.
+        // UTF-8 and UTF-16 sort alike below U+E000, and only characters from U+E000 on have a UTF-8
+        // byte of 0xee or more.
         names.sort_unstable();
     } else {
         names.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));

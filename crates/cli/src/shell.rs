@@ -27,7 +27,7 @@ pub(crate) struct Shell {
     console: Arc<Console>,
     zone: Zone,
     version: String,
-    /// Lines by their numbers.
+    /// The lines that were entered, by command number.
     history: BTreeMap<i32, String>,
     command_count: i32,
     /// Tokens of the last line that was not empty.
@@ -196,7 +196,8 @@ impl Shell {
                     // The terminal has echoed ^C.
                     self.console.error("");
                 }
-                // Only a server's error adds to the summary; the others result from the signal.
+                // Print the command's own failure only if it is the error of a request. Other
+                // failures are consequences of the signal, which the summary explains.
                 if let Err(failure @ Failure::Refused { error: Some(_), .. }) = &result {
                     let _ = self.report(failure);
                 }
@@ -240,7 +241,8 @@ impl Shell {
                 return Ok(ControlFlow::Continue(()));
             }
             _ if commands::find(name).is_none() => return Err(self.unknown_command(name)),
-            // The message below has exit code 0, which would pass for an empty result.
+            // zkCli's "Not connected" below has exit code 0. A script would mistake that for an
+            // empty result of these commands, so they fail instead.
             "find" | "du" if !self.session.is_alive() => {
                 return Err(Failure::refused("Not connected"));
             }
@@ -286,7 +288,7 @@ impl Shell {
         Failure::unknown_command(format!("Command not found: Command not found {name}"))
     }
 
-    /// Runs a built-in command. `None` if it is another one.
+    /// Runs a command that the shell implements itself. Returns `None` for any other command.
     fn run_built_in(
         &mut self,
         name: &str,

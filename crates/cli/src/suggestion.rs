@@ -2,10 +2,11 @@
 
 use crate::commands;
 
-/// More similar commands than this are no help.
+/// If more commands than this are similar, the message refers to `help` instead of listing them.
 const MAX_SUGGESTIONS: usize = 4;
 
-/// What other shells call our commands. By spelling alone, `rm` would lead to the recursive `rmr`.
+/// Pairs of a command name from other shells and our equivalent. They take precedence over similar
+/// spelling, which would suggest the recursive `rmr` for `rm`.
 const SYNONYMS: [(&str, &str); 8] = [
     ("cat", "get"),
     ("grep", "find"),

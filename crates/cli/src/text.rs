@@ -130,6 +130,7 @@ fn escaped(text: &str, is_terminal: bool) -> String {
         let escaped = Escaped::new(part, Notation::Json).except(&['\n', '\t']);
         escaped.controls_only(!is_terminal).to_string()
     };
+    // A carriage return is escaped unless it is part of a CRLF line ending.
     text.split("\r\n").map(part).collect::<Vec<_>>().join("\r\n")
 }
 
@@ -174,9 +175,9 @@ pub(crate) fn event(event: &Event) -> String {
 pub(crate) const SESSION_EVENT: i32 = -1;
 /// Kind of the event that Java's client creates when a data watch is removed.
 pub(crate) const DATA_WATCH_REMOVED: i32 = 5;
-/// The same for a child watch.
+/// Kind of the event that Java's client creates when a child watch is removed.
 pub(crate) const CHILD_WATCH_REMOVED: i32 = 6;
-/// The same for a persistent watch.
+/// Kind of the event that Java's client creates when a persistent watch is removed.
 pub(crate) const PERSISTENT_WATCH_REMOVED: i32 = 7;
 
 /// Returns Java's name for a kind of event.

@@ -1,13 +1,14 @@
-//! Splits a line into tokens as zkCli does: at blanks, except within quotes around a whole token.
-//! There are no escapes.
+//! Splits a line into tokens as zkCli does: at whitespace, except within quotes around a whole
+//! token. There are no escapes.
 
-/// Returns whether a character is a blank in Java's regular expressions.
+/// Returns whether a character is whitespace, as `\s` in Java's regular expressions.
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\u{b}' | '\u{c}' | '\r')
 }
 
-/// Splits a line. As in zkCli, a line of blanks is one token (the last blank), and a quote without
-/// its partner is skipped, or part of a token together with the blank before it.
+/// Splits a line into tokens, with two quirks of zkCli. A line of only whitespace has one token,
+/// its last character. An unclosed quote is skipped, except after whitespace that no earlier token
+/// has consumed: it then starts a token that includes the last of that whitespace.
 pub(crate) fn split(line: &str) -> Vec<String> {
     let characters: Vec<char> = line.chars().collect();
     let mut tokens = Vec::new();
@@ -16,6 +17,7 @@ pub(crate) fn split(line: &str) -> Vec<String> {
         let first = at + characters[at..].iter().take_while(|c| is_blank(**c)).count();
         let bare_end =
             |from: usize| from + characters[from..].iter().take_while(|c| !is_blank(**c)).count();
+        // `token` is the range of the token's text, and `end` the index after any closing quote.
         let (token, end) = match characters.get(first) {
             Some(&quote @ ('"' | '\'')) => {
                 match characters[first + 1..].iter().position(|c| *c == quote) {

@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use unicode_width::UnicodeWidthStr as _;
 
-/// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
+/// Sends an admin request, and returns the server's response or refusal. Returns `None` if the
+/// server does not support admin requests, because it runs ZooKeeper or Oxkeeper 0.1.0.
 pub(super) fn send<T: DeserializeOwned>(
     context: &Context<'_>,
     request: &ClientAdminRequest,
@@ -70,8 +71,8 @@ pub(super) fn into_result<T>(response: Result<T, ErrorResponse>) -> Result<T, Fa
     response.map_err(|refusal| Failure::refused(format_cell(refusal.error)))
 }
 
-/// Formats a value for one line. Clients choose names and identities, so no control character
-/// stays: a line feed would forge a row, also in a file.
+/// Formats a value as a table cell, with all control characters escaped, even if the output is a
+/// file. Other clients choose the names and identities, and could use a line feed to forge a row.
 pub(super) fn format_cell(value: impl Display) -> String {
     Escaped::new(value, Notation::Json).controls_only(true).to_string()
 }

@@ -85,6 +85,7 @@ fn read_members(file: &str) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     files::open(file)
         .and_then(|mut source| source.read_to_end(&mut bytes))
+        // The file name appears twice: Java appends the message of the exception, which repeats it.
         .map_err(|error| invalid(&format!("{file} ({})", os_error_text(&error))))?;
     membership::from_file(&bytes).map_err(|error| invalid(&error.to_string()))
 }

@@ -65,6 +65,7 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     Ok(())
 }
 
+/// Deletes znodes, and counts the results.
 struct Deletion<'a> {
     session: &'a Session,
     deleted: usize,

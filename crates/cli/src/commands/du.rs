@@ -18,7 +18,8 @@ pub(super) fn du(context: &Context<'_>, arguments: Arguments) -> Result<(), Fail
         (None, false) => usize::MAX,
     };
 
-    // The depth limits only the rows, whose totals include everything below it.
+    // `max_depth` limits only which rows are printed. The total of a row includes all its
+    // descendants, so the walk has no depth limit.
     let scan = Scan::start(context, "Counting");
     let mut usage = Usage { max_depth, ..Usage::default() };
     scan.walk(&options.operands[1..], usize::MAX, |batch| {
@@ -77,16 +78,16 @@ struct Usage {
     rows: Vec<Row>,
     /// The name of each row, or the path if it is a root.
     names: String,
-    /// The rows from the root down to the latest one.
+    /// The indexes in `rows` of the latest row's ancestors, root first, and of that row itself.
     ancestors: Vec<usize>,
 }
 
 struct Row {
     bytes: u64,
     znodes: u64,
-    /// A root is its own parent.
+    /// The index of the parent's row. A root has its own index here.
     parent: usize,
-    /// The name ends where that of the next row begins.
+    /// The offset of the name in `Usage::names`. The name ends where the next row's name begins.
     name_start: usize,
 }
 

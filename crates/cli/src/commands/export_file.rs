@@ -13,8 +13,8 @@ use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
 use std::io::Read;
 
-/// Length of the longest first line. It is far less than a znode may take, so that a large JSON
-/// file of another kind is refused early.
+/// The size limit of the header. It is far below the limit for a znode's line, so that a large JSON
+/// file that is not an export is refused early.
 const MAX_HEADER_BYTES: usize = 2 << 20;
 
 /// What is wrong with the line of a znode.
@@ -38,8 +38,8 @@ pub(super) enum NodeError {
 }
 
 impl Node {
-    /// Returns an id of the ACL whose hash the server has masked. It does so for a client that may
-    /// read a znode, but lacks the permission ADMIN.
+    /// Returns the first id in the ACL whose password hash the server has replaced with `x`. The
+    /// server masks hashes for a client that has READ but not ADMIN permission on the znode.
     pub(super) fn masked_id(&self) -> Option<&str> {
         self.acl.iter().find(|entry| super::acl::is_masked(entry)).map(|entry| entry.id.as_str())
     }

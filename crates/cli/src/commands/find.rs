@@ -60,13 +60,15 @@ impl Search<'_> {
         })
     }
 
-    /// Applies all tests but those of the value. Reports the znode if that leaves a question open.
+    /// Applies all tests except `-value`. Reports an unreadable znode as an error only if the
+    /// search needs its Stat, its data or its children.
     fn passes_without_value(&self, znode: &Znode) -> bool {
         let expression = self.expression;
         let outcome = expression.matches_metadata(znode);
         let Some(code) = znode.error else { return outcome == Some(true) };
 
-        // As in Unix, a name is known from its parent and needs no permission.
+        // A name comes from the parent's child list. So, as in Unix, an unreadable znode can still
+        // match a test of its name or path.
         let lacks_value = outcome == Some(true) && expression.tests_value();
         let lacks_children = znode.depth < expression.max_depth;
         if outcome.is_none() || lacks_value || lacks_children {

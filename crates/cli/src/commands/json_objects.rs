@@ -10,8 +10,9 @@ use std::io::{self, BufReader, Bytes, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
 pub(super) const MAX_OBJECT_BYTES: usize = 128 << 20;
-/// The limit for the bytes of an object other than strings and white space. Each of them can become
-/// hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
+/// The limit for the bytes of an object that are neither in strings nor white space. Parsing can
+/// turn each such byte into hundreds of bytes of memory in a [`Value`]. The limit is enough for an
+/// ACL of 70,000 entries.
 const MAX_STRUCTURE_BYTES: usize = 1 << 20;
 /// Length of the longest line between two objects.
 const MAX_OTHER_LINE_BYTES: usize = 64 << 10;
@@ -102,7 +103,8 @@ impl<'a> Objects<'a> {
                 _ if is_escaped => is_escaped = false,
                 b'"' => is_in_string = !is_in_string,
                 b'\\' if is_in_string => is_escaped = true,
-                // The parser will refuse it, and say why.
+                // JSON forbids this control character. Stop here, and let `serde_json` report the
+                // error below.
                 ..b' ' if is_in_string || !byte.is_ascii_whitespace() => break,
                 b'{' if !is_in_string => depth += 1,
                 b'}' if !is_in_string => depth -= 1,
@@ -114,7 +116,8 @@ impl<'a> Objects<'a> {
         }
 
         let fault = if depth > 0 {
-            // A mistake such as a missing brace is the better explanation.
+            // The object is incomplete. Report a syntax error in preference to the size limit,
+            // because a mistake such as a missing brace also makes an object look too long.
             match serde_json::from_slice::<Value>(&text) {
                 Err(error) if !error.is_eof() => ObjectError::NoJson(error),
                 _ if is_too_long => ObjectError::TooLong,
@@ -163,10 +166,12 @@ type Unit = fn([u8; 2]) -> u16;
 struct Utf16<R> {
     source: R,
     unit: Unit,
+    /// UTF-8 that has been converted, but not yet returned by `read`.
     decoded: VecDeque<u8>,
 }
 
 impl<R: Read> Utf16<R> {
+    /// Reads up to `count` UTF-16 code units.
     fn units(&mut self, count: u64) -> io::Result<Vec<u16>> {
         let mut bytes = Vec::new();
         self.source.by_ref().take(2 * count).read_to_end(&mut bytes)?;

@@ -1,4 +1,8 @@
 //! Parses the arguments of commands and runs them. [`table`] lists the commands.
+//!
+//! An *option* has zkCli's syntax, such as `-s`. A *switch* is an Oxkeeper extension with two
+//! hyphens, such as `--pretty`, which is removed before the options are parsed. The remaining
+//! tokens are *operands*; operand 0 is the command's name.
 
 mod acl;
 mod admin_rpc;
@@ -150,7 +154,7 @@ impl Arguments {
 enum Arity {
     /// Nothing is parsed: the command ignores its tokens, or has its own parser.
     Ignored,
-    /// The command checks them itself.
+    /// The options are parsed, and the command checks the number of operands itself.
     Any,
     /// At least this many. Further ones are ignored.
     AtLeast(usize),
@@ -223,7 +227,8 @@ impl Command {
         Ok(found)
     }
 
-    /// Returns whether the token after these is data: an option's value, or anything after `--`.
+    /// Returns whether the token that follows `tokens` is data: the value of an option or switch,
+    /// or anything after `--`.
     fn expects_data(&self, tokens: &[String]) -> bool {
         let mut tokens = tokens.to_vec();
         self.take_switches(&mut tokens).is_err()
@@ -252,7 +257,7 @@ impl Command {
         let parsed = self.parse_options(&tokens)?;
         let arguments = Arguments { parsed, tokens, switches, command: self };
 
-        // The file of `set` takes the place of its data.
+        // `set --file` has no data operand, so the switch counts as that operand.
         let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
         if self.arity.allows(count) { run(context, arguments) } else { Err(arguments.usage()) }
     }
@@ -280,7 +285,8 @@ pub(crate) struct CommonOptions {
 }
 
 impl CommonOptions {
-    /// Removes them from a command's tokens, except where zkCli takes them as data.
+    /// Removes `--json` and `--help` from a command's tokens, and returns which were present. They
+    /// stay where zkCli would treat them as data.
     pub(crate) fn take(tokens: &mut Vec<String>) -> Self {
         let mut options = Self::default();
         if tokens.len() > 1 && tokens[0] == "--json" {
@@ -326,7 +332,8 @@ pub fn is_extension_option(token: &str, command: Option<&str>) -> bool {
     }
 }
 
-/// Returns whether the output of a command may go into a file or pipe that must get nothing else.
+/// Returns whether a command's output is meant for a file or pipe. The client then omits its
+/// `Connecting to` line and watch events, which would corrupt that output.
 pub(crate) fn has_raw_output(tokens: &[String]) -> bool {
     let command = tokens.first().map(String::as_str);
     let is_raw = |token: &String| token == "--value" || token == "--pretty";

@@ -66,8 +66,9 @@ impl QuotaValues {
         self.0.insert(key.to_owned(), number);
     }
 
-    /// Formats the content for all versions: `count` and `bytes` come first, and the `=` after
-    /// them keeps older versions from reading on.
+    /// Formats the znode's data so that all ZooKeeper versions can parse it. Older versions expect
+    /// only `count` and `bytes`, so these come first. An extra `=` ends the value of `bytes` for
+    /// those versions, and hides the hard limits that follow.
     fn text(&self) -> String {
         let rest: Vec<String> = self
             .0
@@ -89,6 +90,7 @@ impl QuotaValues {
     }
 }
 
+/// Returns the path of the znode whose children hold the limits and usage of `path`.
 fn quota_path(path: &str) -> String {
     format!("{QUOTA}{path}")
 }
@@ -129,6 +131,7 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
     put_quota(context, path, &limits)
 }
 
+/// Creates the quota of a path, or merges the limits that are set in `wanted` into its quota.
 fn put_quota(context: &Context<'_>, path: &str, wanted: &QuotaValues) -> Result<(), Failure> {
     let session = context.session;
     if session.call(path, |zk| zk.exists(path, false))?.is_none() {
@@ -221,6 +224,7 @@ fn warn_if_exceeded(context: &Context<'_>, limits: &QuotaValues, usage: &QuotaVa
     }
 }
 
+/// Fails if a descendant of `path` has a quota.
 fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> {
     let directory = quota_path(path);
     path::validate(&directory, false).map_err(CallError::Path)?;
@@ -243,6 +247,7 @@ fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> 
     })
 }
 
+/// Fails if an ancestor of `path` has a quota.
 fn refuse_quota_above(context: &Context<'_>, path: &str) -> Result<(), Failure> {
     let names = text::java_split(path, '/');
     let mut above = String::new();
@@ -309,6 +314,7 @@ pub(super) fn delete_quota(context: &Context<'_>, arguments: Arguments) -> Resul
     }
 }
 
+/// Unsets the limits that the options select. Without options, deletes the whole quota.
 fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Result<(), Failure> {
     let session = context.session;
     let directory = quota_path(path);

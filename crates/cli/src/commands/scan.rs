@@ -1,5 +1,5 @@
-//! What `find` and `du` share: they walk several paths with progress, report each znode that they
-//! cannot read, and then fail.
+//! The traversal that `find` and `du` share. It walks several subtrees, shows progress, and reports
+//! each unreadable znode. If there was one, the command fails after the walk.
 
 use super::Context;
 use super::walk::{DepthFirst, Znode};
@@ -13,6 +13,7 @@ use std::cell::Cell;
 pub(super) struct Scan<'a> {
     context: &'a Context<'a>,
     progress: Progress,
+    /// The number of znodes that were reported as unreadable.
     unreadable: Cell<u64>,
 }
 
@@ -89,7 +90,7 @@ impl<'a> Scan<'a> {
 /// Parses the value of an option that limits the depth.
 ///
 /// # Errors
-/// It is not a number, or negative.
+/// The value is not a number, or is negative.
 pub(super) fn parse_depth(option: &str, value: &str) -> Result<usize, Failure> {
     value.parse().map_err(|_| invalid_value(option, value, "a number of levels, such as 2"))
 }

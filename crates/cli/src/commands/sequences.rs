@@ -17,8 +17,8 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, perms};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Number of children to create for all parents together, unless the user asks for all. That takes
-/// several seconds and about 100 MB of transaction log.
+/// The limit on temporary children for all parents together, unless `import -s` removes it.
+/// Creating this many takes several seconds and about 100 MB of transaction log.
 pub(super) const MAX_CHILDREN: u64 = 1_000_000;
 const READS_IN_FLIGHT: usize = 256;
 const MULTIS_IN_FLIGHT: usize = 4;
@@ -30,9 +30,10 @@ const PAIR_OVERHEAD_BYTES: usize = 100;
 /// Number of digits at the end of a sequential znode's name.
 const DIGITS: usize = 10;
 
-/// The next number for children of each parent, by path.
+/// The sequence counters that an import must restore.
 #[derive(Debug, Default)]
 pub(super) struct SequenceCounters {
+    /// The number that each parent's next sequential child should get, by the parent's path.
     targets: BTreeMap<String, u32>,
     /// The parents that the import changes, with the number of children that it creates in each.
     created: BTreeMap<String, u32>,
@@ -128,7 +129,8 @@ impl SequenceCounters {
         Ok(lagging)
     }
 
-    /// Returns the counters that are too low, and the unreadable ones that may be.
+    /// Returns the counters that are below their targets, and the counters that cannot be read but
+    /// may be below their targets.
     fn read_counters(
         &self,
         context: &Context<'_>,
@@ -176,8 +178,8 @@ impl SequenceCounters {
     }
 }
 
-/// Returns the number in the name of a sequential znode. Only numbers with a leading zero count,
-/// since others may be times.
+/// Returns the sequence number at the end of a znode's name: exactly ten digits. The first digit
+/// must be 0, because other ten-digit numbers may be Unix timestamps.
 fn sequence_number(name: &str) -> Option<u32> {
     let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
     let before = name.as_bytes()[..name.len() - DIGITS].last();

@@ -62,8 +62,8 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
     Ok(())
 }
 
-/// Prints a znode of `tree`. For each level down to it, `is_last` says whether its ancestor there
-/// is the last sibling.
+/// Prints one line of `tree`. `is_last` has an element for each level below the root, down to this
+/// znode. It is true if the ancestor at that level, or the znode itself, is a last child.
 fn print_branch(
     context: &Context<'_>,
     znode: &Znode,

@@ -16,6 +16,7 @@ const fn value(name: &'static str, description: &'static str) -> CliOption {
     CliOption::with_value(name, description)
 }
 
+/// Describes a command that the shell runs itself.
 const fn built_in(
     name: &'static str,
     about: &'static str,
@@ -36,6 +37,7 @@ const fn built_in(
     }
 }
 
+/// Describes a command that the function `run` implements.
 const fn command(
     name: &'static str,
     about: &'static str,

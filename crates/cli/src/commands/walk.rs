@@ -39,7 +39,8 @@ impl ChildRequests {
             match session.request_children(&path, watch) {
                 Ok(pending) => self.in_flight.push_back((path, pending)),
                 Err(error) => {
-                    // Earlier requests are answered first.
+                    // To keep the order, return the replies in flight first, and retry this path on
+                    // a later call.
                     if self.in_flight.is_empty() {
                         return Some((path, Err(error)));
                     }

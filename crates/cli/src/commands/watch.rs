@@ -67,8 +67,9 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
     };
 
     if context.is_terminal {
-        // An addWatch that Ctrl-C abandons cannot be removed, and its events would disturb the
-        // prompt later. So an unresponsive server is awaited with a read.
+        // If Ctrl-C abandons an addWatch, the watch cannot be removed, and its events would disturb
+        // the prompt later. So send a read first: if the server is unresponsive, the command waits
+        // here, and Ctrl-C abandons only the read.
         let _ = context.session.call(path, |zk| zk.exists(path, false));
     }
 
@@ -96,6 +97,7 @@ fn is_line_typed() -> bool {
     files::has_input(Duration::ZERO) && std::io::stdin().read_line(&mut String::new()).is_ok()
 }
 
+/// Prints the events of the `watch` command.
 struct Reporter<'a> {
     context: &'a Context<'a>,
     path: &'a str,

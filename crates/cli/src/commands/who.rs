@@ -24,8 +24,9 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let chroot = session.call(path, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
     let chroot = crate::text::data(&chroot).into_owned();
 
-    // A member that lags would name an earlier holder. Without a leader the sync fails, and the
-    // member's own state is the best that is available.
+    // Sync first, because a server that lags behind the leader would report an earlier holder.
+    // Without a leader the sync returns an error code. That code is ignored, because this server's
+    // own state is then the best that is available.
     session.sync(path)?;
 
     let full_path =
@@ -65,6 +66,7 @@ fn without_chroot(mut response: Who, chroot: &str) -> Who {
 /// Builds the response from ordinary reads, which reveal the owners but not their connections.
 fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     let (names, stat) = context.session.call(path, |zk| zk.children(path, false))?;
+    // Names with their Stats. The empty name stands for the znode at `path` itself.
     let mut owned = vec![("", Some(stat))];
     owned.extend(child_stats(context, path, &names)?);
 
@@ -74,6 +76,8 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     };
     let is_lock =
         owned.iter().any(|(name, stat)| owner(stat).is_some() && lock_name(name).is_contender());
+    // Keep znodes with an owner, persistent znodes that their names identify as part of a lock, and
+    // unreadable znodes whose names have a sequence number.
     owned.retain(|(name, stat)| match stat {
         Some(stat) if stat.ephemeral_owner != 0 => true,
         Some(_) => lock_name(name).is_unambiguous() || (is_lock && lock_name(name).is_contender()),

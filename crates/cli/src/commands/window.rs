@@ -10,7 +10,9 @@ const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 /// The znodes whose replies are awaited, oldest first.
 pub(super) struct RequestWindow<T> {
+    /// Each entry, with the bytes that it adds to `bytes`.
     entries: VecDeque<(T, usize)>,
+    /// The estimated memory for the data and the replies of all entries.
     bytes: usize,
     /// The length of a reply is unknown when its request is sent, so recent ones are the estimate.
     reply_bytes: usize,
@@ -22,6 +24,7 @@ impl<T> RequestWindow<T> {
         Self { entries: VecDeque::new(), bytes: 0, reply_bytes: 0 }
     }
 
+    /// Creates a window for reads whose reply sizes are unknown.
     pub(super) fn for_reads() -> Self {
         Self { reply_bytes: FIRST_REPLY_BYTES, ..Self::for_known_sizes() }
     }
@@ -47,6 +50,7 @@ impl<T> RequestWindow<T> {
         Some(entry)
     }
 
+    /// Updates the estimated reply size. It rises at once, but falls by at most half per reply.
     pub(super) fn note_reply(&mut self, bytes: usize) {
         self.reply_bytes = bytes.max(self.reply_bytes / 2);
     }

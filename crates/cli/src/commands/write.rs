@@ -15,7 +15,7 @@ use std::io::Read;
 
 /// The longest time to live, milliseconds (40 bits).
 const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
-/// The most that `set` reads from a file, which may be endless.
+/// The limit on what `set --file` reads, because a file such as `/dev/zero` never ends.
 const MAX_FILE_BYTES: u64 = 128 << 20;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
@@ -122,8 +122,9 @@ fn nearest_acl(session: &Session, path: &str) -> CallResult<Option<Vec<Acl>>> {
     Ok(None)
 }
 
-/// Searches from the bottom, because creating an ancestor that exists may fail with `NoAuth`
-/// instead of `NodeExists`.
+/// Creates the missing ancestors of a path with this ACL. It tries the deepest ancestor first and
+/// stops at the first that exists, because creating a higher ancestor that exists may fail with
+/// `NoAuth` instead of `NodeExists`.
 fn create_parents_with(session: &Session, path: &str, acl: &[Acl]) -> CallResult<()> {
     let create = |parent| match session.create(parent, None, acl, CreateMode::PERSISTENT, NO_TTL) {
         Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
@@ -159,7 +160,7 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     };
     let version = text::version(arguments.parsed.value("v"))?;
 
-    // Without --file the message stays zkCli's.
+    // Only `--file` adds the size hint, so that the message otherwise equals zkCli's.
     let explained = |error| Failure::from(error).with_size_hint(file.map_or(0, |_| data.len()));
     let stat = context.session.set(path, &data, version).map_err(explained)?;
 

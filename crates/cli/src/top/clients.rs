@@ -18,7 +18,8 @@ pub(super) enum SortOrder {
     Ephemerals,
 }
 
-/// Each order with its name, whose first letter is its key, and the title of its column.
+/// Each order with its name and the title of its column, in the order of the enum's variants. The
+/// first letter of the name is the key that selects the order.
 const SORTS: [(SortOrder, &str, &str); 7] = [
     (SortOrder::Cpu, "cpu", "CPU%"),
     (SortOrder::Requests, "requests", "REQ/S"),
@@ -120,6 +121,7 @@ impl<'a> Clients<'a> {
         self.rows.iter().map(move |row| self.visible(row.cells(width)))
     }
 
+    /// Removes the elements of the usage columns if no server reports usage.
     fn visible<T>(&self, all: [T; COLUMNS.len()]) -> Vec<T> {
         let mut visible = Vec::from(all);
         if !self.has_usage {
@@ -130,6 +132,7 @@ impl<'a> Clients<'a> {
 }
 
 impl Row<'_> {
+    /// Returns the value by which this order sorts the client, or 0 if it is unknown.
     fn figure(&self, sort: SortOrder) -> f64 {
         let from_usage = |figure: fn(&Usage) -> f64| self.client.usage.as_ref().map_or(0.0, figure);
         match sort {

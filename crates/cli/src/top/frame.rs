@@ -54,7 +54,8 @@ const SERVER_COLUMNS: &[Column] = &[
 
 const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 
-/// Lines that the further columns of servers leave for paths and clients.
+/// Server columns that do not fit the width continue in further tables. Such a table is shown only
+/// if this many lines remain for paths and clients.
 const MIN_LINES_BELOW: usize = 8;
 /// The height of batch output, which has no limit.
 pub(super) const BATCH_HEIGHT: usize = usize::MAX;
@@ -174,7 +175,7 @@ impl Frame<'_> {
         parts
     }
 
-    /// Says what is wrong, since when, and what to do.
+    /// Returns the lines for the servers' health findings: the problem, its age and the remedy.
     fn findings(&self) -> Vec<String> {
         let reported = self.servers.iter().flat_map(|server| {
             server

@@ -234,7 +234,8 @@ fn run_live_view(
     Ok(())
 }
 
-/// Polls the servers. Returns false, and leaves no servers, if the user quits meanwhile.
+/// Polls the servers on another thread. If `quits` returns true meanwhile, that thread is abandoned
+/// with the servers: `servers` is then empty, and the result is false.
 fn refresh(servers: &mut Vec<Server>, quits: impl FnMut() -> bool) -> bool {
     let mut polled = std::mem::take(servers);
     let poll = move || {
@@ -295,6 +296,7 @@ fn wait_for_key(timeout: Duration) -> Option<u8> {
 
 /// The terminal during the live view: the alternate screen without a cursor, in raw mode.
 struct Screen {
+    /// The terminal settings to restore on drop.
     before: Termios,
 }
 

@@ -21,8 +21,9 @@ pub(super) struct Server {
     pub sample: Result<Sample, String>,
     /// Rates between the last two answers.
     pub rates: Option<Rates>,
-    /// Commands that it has refused. Servers log each command, so these are not sent again
-    /// until it has been unreachable, as it is during a restart with another configuration.
+    /// The four-letter commands that the server has refused. A server logs each command, so these
+    /// are not sent again. A failed poll clears the list, because the server may be restarting with
+    /// another whitelist.
     unanswered: Vec<&'static str>,
 }
 
@@ -132,8 +133,9 @@ fn poll_details(
         ("wchs", Sample::read_wchs),
         ("busy", Sample::read_busy),
     ];
-    // Java's servers do not know `busy` and `clts`, and take them for the length of a message.
-    // `cons` adds nothing to `clts`, and `wchs` nothing to `mntr`.
+    // Only Oxkeeper gets `busy` and `clts`: ZooKeeper would read these unknown commands as the
+    // length of a packet. `cons` is needed only if `clts` gave no clients, and `wchs` only if
+    // `mntr` gave no watch count.
     let is_needed = |command: &str, sample: &Sample| match command {
         "busy" | "clts" => sample.is_oxkeeper(),
         "cons" => !sample.has_usage,
@@ -157,7 +159,7 @@ fn poll_details(
         if !unanswered.contains(&command) {
             match four_letter(server, command) {
                 Ok(text) if query::is_not_whitelisted(command, &text) => {}
-                // Oxkeeper 0.1.0 closes the connection.
+                // Oxkeeper 0.1.0 does not know `clts`, and closes the connection.
                 Ok(text) if command == "clts" && text.is_empty() => {}
                 Err(error) if command == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
                 text => {

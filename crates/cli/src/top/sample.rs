@@ -45,7 +45,7 @@ pub(super) struct Sample {
     pub ephemerals: Option<u64>,
     /// Size of all data.
     pub data_bytes: Option<u64>,
-    /// Number of the followers that a leader should have, and of those in sync.
+    /// On a leader: the number of expected followers, and the number of followers in sync.
     pub followers: Option<(u64, u64)>,
     /// Time that `srvr` took.
     pub response_time: Duration,
@@ -203,7 +203,8 @@ impl Sample {
             }
         }
 
-        // A follower that is down is expected too, so the quorum size is preferred.
+        // A follower that is down must count as expected. So use the number of voters minus the
+        // leader, and the number of connected learners only if the voters are not reported.
         let expected = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
         self.followers = connected.and(expected).zip(synced);
     }

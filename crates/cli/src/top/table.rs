@@ -6,7 +6,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// lowest ranks are shown. The first column names the row, and is always shown.
 pub(super) type Column = (&'static str, u8);
 
-/// Blanks between two columns.
+/// The number of spaces between two columns.
 const GAP: usize = 2;
 
 /// A table with as many cells in each row as it has columns, or with the first cell alone.
@@ -65,7 +65,8 @@ fn line(row: &[String], shown: &[usize], widths: &[usize]) -> String {
     line
 }
 
-/// Leaves out the middle of a text that is too wide. Both ends tell names and paths apart.
+/// Replaces the middle of a text that is too wide with an ellipsis. Both ends are kept, because
+/// names and paths may differ at either end.
 pub(super) fn elide_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
@@ -90,7 +91,7 @@ fn fitting_bytes(characters: impl Iterator<Item = char>, width: usize) -> usize 
     characters.take_while(fits).map(char::len_utf8).sum()
 }
 
-/// Breaks a text into lines at blanks. A word that is wider than a line is broken too.
+/// Breaks a text into lines at spaces. A word that is wider than a line is broken too.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for mut word in text.split(' ') {
@@ -99,7 +100,8 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
             continue;
         }
         while !word.is_empty() {
-            // Each character fits into two columns.
+            // No character is wider than two columns, so with this minimum each piece has at least
+            // one character, and the loop ends.
             let (piece, rest) = word.split_at(truncate(word, width.max(2)).len());
             lines.push(piece.to_owned());
             word = rest;

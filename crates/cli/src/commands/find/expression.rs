@@ -47,7 +47,8 @@ pub(super) struct Expression {
     pub roots: Vec<String>,
     pub max_depth: usize,
     min_depth: usize,
-    /// Each test, with the outcome that a match needs.
+    /// Each test, with the result that it must have for a match: false after `-not`, otherwise
+    /// true.
     tests: Vec<(Test, bool)>,
     /// The time from which ages are measured, in ms since the epoch.
     now_ms: i64,
@@ -159,7 +160,8 @@ impl Expression {
     }
 }
 
-/// Checks that a token is an option, and returns its value. That of a flag is empty.
+/// Checks that a token is an option of `find`, and takes the option's value from `rest`. Returns an
+/// empty string for an option that has no value.
 fn take_value<'a>(
     token: &str,
     rest: &mut impl Iterator<Item = &'a str>,
@@ -224,7 +226,8 @@ fn parse_range(text: &str, units: Units) -> Option<RangeInclusive<i64>> {
     })
 }
 
-/// Parses an age with a unit, or else in days. POSIX rounds those down, so `+1` means two days.
+/// Parses an age into a range of milliseconds. A number without a unit counts days. POSIX rounds a
+/// file's age down to whole days before it compares, so `+1` means at least two days.
 fn parse_days(text: &str) -> Option<RangeInclusive<i64>> {
     let Some(days) = parse_range(text, &[("", 1)]) else { return parse_range(text, AGE_UNITS) };
     let first_ms = days.start().saturating_mul(DAY_MS);

@@ -41,6 +41,7 @@ impl Glob {
     }
 }
 
+/// Returns the regex escape `\x{...}` that matches exactly this character.
 fn literal(character: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(character))
 }
@@ -60,7 +61,8 @@ fn bracket_expression(text: &str) -> Option<(String, &str)> {
             continue;
         }
 
-        // `]` and `-` stand for themselves at the beginning, and `-` also at the end.
+        // `]` and `-` are literal at the beginning, and `-` also at the end. A `-` forms a range
+        // only after a literal character, whose escape ends with `}`.
         let mut characters = rest.chars();
         match characters.next()? {
             ']' if !members.is_empty() => {

@@ -10,6 +10,7 @@ use crate::text;
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
 const ROOT: &str = "/keeper";
+/// The znodes by which ClickHouse recognises ClickHouse Keeper.
 const MARKER_PATHS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
 
 /// Decides for each znode of an import whether it is left out.
@@ -17,6 +18,7 @@ pub(super) struct KeeperFilter<'a> {
     context: &'a Context<'a>,
     /// The root of the import on the server. ClickHouse reads its znodes without any chroot.
     server_root: String,
+    /// Whether `--skip-keeper` was given.
     skips: bool,
     /// The number of znodes that were left out.
     skipped: u64,
@@ -54,7 +56,7 @@ impl<'a> KeeperFilter<'a> {
         }
     }
 
-    /// Says how many znodes were left out, if that was asked for.
+    /// Prints the number of skipped znodes, if `--skip-keeper` was given.
     pub(super) fn report(&self) {
         if self.skips {
             self.context.print_result(

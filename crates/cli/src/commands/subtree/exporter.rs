@@ -80,6 +80,7 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     Ok(())
 }
 
+/// Adapts the console's standard output to `Write`.
 struct ConsoleWriter<'a>(&'a Context<'a>);
 
 impl Write for ConsoleWriter<'_> {
@@ -98,9 +99,11 @@ struct Exporter<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     with_ephemerals: bool,
+    /// Whether `-m` allows ACLs whose password hashes the server has masked.
     accepts_masked: bool,
     /// Each znode's path, and its getData and getACL requests.
     in_flight: RequestWindow<(String, Pending, Pending)>,
+    /// The number of znodes written so far.
     count: u64,
     out: &'a mut dyn Write,
     /// The name of the output, for messages.
@@ -169,7 +172,8 @@ impl Exporter<'_> {
         self.write_line(node.line())
     }
 
-    /// Writes a line with one call, so that no event comes in between on the console.
+    /// Writes a line and its newline in one call, so that the console cannot print a watch event
+    /// between them.
     fn write_line(&mut self, mut line: String) -> Result<(), Failure> {
         interrupt::check()?;
         line.push('\n');

@@ -89,6 +89,7 @@ struct Source<'a> {
     /// The znodes of standard input or a pipe. A file is read again instead.
     buffered: Option<Vec<Node>>,
     filter: KeeperFilter<'a>,
+    /// Whether `-n` replaces each exported ACL with the open ACL.
     opens_acls: bool,
     /// The number of znodes that [`Self::read`] passes on.
     count: u64,
@@ -104,7 +105,7 @@ impl<'a> Source<'a> {
         let is_file = name != "-" && fs::metadata(name).is_ok_and(|metadata| metadata.is_file());
         let mut buffered = (!is_file).then(Vec::new);
         let mut count = 0;
-        // Standard input may be the terminal.
+        // Show progress only for a regular file: other input may be typed on the same terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
         read_nodes(name, &mut |node| {
             progress.add(1);
@@ -143,7 +144,7 @@ impl<'a> Source<'a> {
 fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
     let source = files::open_input(name).map_err(|error| file_failure("read", name, &error))?;
     let mut outcome = export_file::read_nodes(name, source, each);
-    // Messages quote the file.
+    // Error messages quote the file's content, which may contain control characters.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
         *message = text::escape_controls(message);
     }
@@ -183,11 +184,13 @@ fn lagging_counters_failure(lagging: &[LaggingCounter]) -> Failure {
     Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
 }
 
+/// The third pass, which writes the znodes.
 struct Importer<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     on_existing: OnExisting,
     keeps_acls: bool,
+    /// Each znode's path on the server, its exported form, and its create request.
     in_flight: RequestWindow<(String, Node, Pending)>,
     report: Report<'a>,
 }
@@ -215,8 +218,9 @@ impl Importer<'_> {
 
     /// Imports a znode, unless an earlier one turns out to have failed.
     fn add(&mut self, node: Node, state: State) {
-        // A server closes the connection at a request that is too long for it, and all requests in
-        // flight then fail alike. So a large znode is sent alone.
+        // A server closes the connection if a request exceeds `jute.maxbuffer`. All requests in
+        // flight then fail with the same error, which hides the cause. So a large znode is sent
+        // alone.
         let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_REQUEST_BYTES);
         while self.in_flight.is_full() || (is_large && !self.in_flight.is_empty()) {
             self.await_oldest();
@@ -290,7 +294,9 @@ impl Importer<'_> {
         if self.keeps_acls || acl == AclMatch::Same {
             return;
         }
-        // A masked hash may also be what an earlier `import -m` has stored, which this repairs.
+        // An ACL that differs only in masked hashes is set too, because an earlier `import -m` may
+        // have stored the mask itself as the hash. If the server did mask the hashes, this client
+        // lacks ADMIN permission, so NoAuth is expected and ignored.
         if let Err(error) = session.set_acl(path, &node.acl, ANY_VERSION)
             && !(acl == AclMatch::Masked && error.is(ErrorCode::NO_AUTH))
         {

@@ -25,7 +25,9 @@ pub(super) enum OnExisting {
     /// A znode that differs from the export is a conflict. An equal one is not, so that an import
     /// can be run again.
     KeepIfSame,
+    /// `--skip-existing`: the znode stays unchanged.
     Keep,
+    /// `-f`: the import overwrites the data, and the ACL unless `--keep-acls` is given.
     Replace,
 }
 
@@ -36,7 +38,8 @@ pub(super) enum State {
     Exists(AclMatch),
 }
 
-/// How the ACL of an existing znode compares with the exported one.
+/// How the ACL of an existing znode compares with the exported one. The variants are ordered from
+/// the best match to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AclMatch {
     Same,
@@ -64,7 +67,7 @@ impl BadParent {
     }
 }
 
-/// The comparison of the znodes so far.
+/// What an import will do, according to the znodes that have been compared so far.
 pub(super) struct Plan<'a> {
     context: &'a Context<'a>,
     root: &'a str,
@@ -80,14 +83,18 @@ pub(super) struct Plan<'a> {
     counters: BTreeMap<String, u64>,
     /// The paths that were compared, and the parents that were looked up.
     known: HashSet<String>,
+    /// The existing znodes whose data or ACL this client may not read.
     unreadable: HashSet<String>,
+    /// The existing znodes that are ephemeral, and so cannot get children.
     ephemerals: HashSet<String>,
     /// The first parent in which a missing znode cannot be created.
     bad_parent: Option<(String, BadParent)>,
-    /// The existing znodes that are not a conflict, although the server may delete them.
+    /// The existing container, TTL and ephemeral znodes whose kind differs from the export. The
+    /// import cannot change a kind, so it warns that the server may delete them.
     transient: Vec<(String, Kind)>,
     /// The number of ACLs that are [`AclMatch::Masked`].
     masked: u64,
+    /// The first existing znode other than `/`, which the NodeExists error names.
     first_existing: Option<String>,
     /// The znodes that prevent the import, with their differences.
     conflicts: Vec<(String, Vec<&'static str>)>,
@@ -276,7 +283,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Returns in what a znode differs from the exported one, and notes its counter.
+    /// Compares the replies to getData and getACL with an exported znode. Returns the names of the
+    /// properties that differ, and how the ACL matches. Also records the znode's sequence counter.
     fn compare(
         &mut self,
         path: &str,
@@ -353,7 +361,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Returns what the import needs, or prints why it must not start.
+    /// Returns the state of each znode and the counters to restore. If a bad parent or a conflict
+    /// prevents the import, prints the reason and fails.
     pub(super) fn approve(self) -> Result<(Vec<State>, SequenceCounters), Failure> {
         if let Some((parent, cause)) = self.bad_parent {
             let (key, code) = match cause {
@@ -386,7 +395,7 @@ impl<'a> Plan<'a> {
             json!({"path": self.root, "created": 0, "conflicts": paths})
         });
 
-        // Scripts know this error, which a create of the first existing znode gets.
+        // Scripts expect NodeExists, the error that creating the first existing znode would cause.
         Err(CallError::Keeper(ErrorCode::NODE_EXISTS, self.first_existing).into())
     }
 

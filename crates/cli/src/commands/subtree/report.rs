@@ -35,6 +35,7 @@ impl<'a> Report<'a> {
         Self { root, total, ephemerals, created: 0, replaced: 0, kept: 0, failed: Vec::new() }
     }
 
+    /// Counts an existing znode that the import leaves unchanged.
     pub(super) fn keep(&mut self, path: &str) {
         // The root always exists, so it is not counted at all.
         if path == "/" { self.total -= 1 } else { self.kept += 1 }
@@ -47,7 +48,8 @@ impl<'a> Report<'a> {
         operation: &'static str,
         error: CallError,
     ) {
-        // Such a znode counts as not attempted, unless its data have been replaced.
+        // A request that a signal cancelled has changed nothing, so its znode counts as not
+        // attempted. A cancelled setACL is a failure, because the data was replaced before it.
         if error.is(CANCELLED) && operation != "setACL" {
             return;
         }

@@ -6,9 +6,11 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// Before the umask. An export has data that ACLs protect, and password hashes.
+/// The mode of a new file, before the umask applies. Other users get no access, because an export
+/// contains password hashes and data that ACLs protect.
 const NEW_FILE_MODE: u32 = 0o660;
 
+/// The destination of an export. Dropping it before [`Self::keep`] removes the temporary file.
 pub(super) struct Target {
     file: File,
     path: PathBuf,
@@ -17,13 +19,16 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// Opens the destination. Returns a handle to write to, and the target to keep afterwards.
     pub(super) fn create(name: &Path) -> io::Result<(File, Self)> {
         let earlier = fs::metadata(name).ok();
         // Replace the target of a symbolic link, not the link.
         let path = fs::canonicalize(name).unwrap_or_else(|_| name.to_owned());
+        // A replacement stays private until `copy_access` gives it the existing file's access.
         let mode = if earlier.is_some() { 0o600 } else { NEW_FILE_MODE };
 
-        // The directory may not be writable, even if the file is.
+        // If no temporary file can be created, write in place below: the file may be writable
+        // although its directory is not.
         if earlier.as_ref().is_none_or(Metadata::is_file)
             && let Ok((file, temporary)) = create_temporary(&path, mode)
         {
@@ -70,7 +75,8 @@ fn create_temporary(path: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".unfinished");
 
-    // A leftover may have a wider mode, or be a link.
+    // Do not reuse the temporary file of an earlier export: it may have a more permissive mode, or
+    // be a symbolic link.
     let _ = fs::remove_file(&temporary);
     let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
     Ok((file, temporary.into()))
@@ -80,6 +86,7 @@ fn create_temporary(path: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
 fn copy_access(earlier: &Metadata, file: &File) -> io::Result<()> {
     let mut mode = earlier.mode() & 0o777;
     if fchown(file, None, Some(earlier.gid())).is_err() {
+        // Keep a group permission bit only if the same bit is set for other users.
         mode &= 0o707 | (mode << 3);
     }
     file.set_permissions(Permissions::from_mode(mode))
@@ -88,7 +95,7 @@ fn copy_access(earlier: &Metadata, file: &File) -> io::Result<()> {
 fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     match File::open(parent.unwrap_or(Path::new("."))).and_then(|parent| parent.sync_all()) {
-        // A write-only directory cannot be opened.
+        // A write-only directory cannot be opened for fsync, so sync all file systems instead.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             rustix::fs::sync();
             Ok(())

@@ -15,13 +15,15 @@ use oxkeeper_driver::{Error, Pending};
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
 
-/// Stays well below ZooKeeper's `globalOutstandingLimit`, at which it throttles all clients.
+/// The maximum number of znodes in a round. It is well below ZooKeeper's default
+/// `globalOutstandingLimit`, at which the server throttles all clients.
 const MAX_ROUND_ZNODES: usize = 512;
 /// Limits the paths and the expected replies of a round. A larger child list has its own round.
 const MAX_ROUND_BYTES: usize = 4 << 20;
 /// The length that is assumed for a child's name. No request tells the real one in advance.
 const NAME_BYTES: usize = 256;
-/// The least that is assumed for a child list, which limits the harm of very long names.
+/// The minimum size that is assumed for a child list. It limits the number of lists in a round, and
+/// thus the memory that is used if names are much longer than assumed.
 const MIN_LIST_BYTES: usize = 128 << 10;
 
 /// A znode that the walk has found.
@@ -55,8 +57,8 @@ impl Znode {
 pub(crate) struct DepthFirst<'a> {
     session: &'a Session,
     max_depth: usize,
-    /// What has not been returned yet, with the next znode on top. For each level above that znode,
-    /// it holds at most the results of one round.
+    /// The znodes that have not been returned yet, with the next one on top. For each level above
+    /// that znode, the stack holds at most the results of one round.
     stack: Vec<Entry>,
 }
 
@@ -92,7 +94,8 @@ impl<'a> DepthFirst<'a> {
             return Ok(None);
         }
 
-        // The reverse order restores the stack. Replies come in order, so it also waits only once.
+        // The round was popped from the stack, so pushing it back in reverse restores the order.
+        // Replies arrive in request order, so only the wait for the last request blocks.
         for request in self.send_round().into_iter().rev() {
             interrupt::check()?;
             self.receive(request)?;
@@ -215,7 +218,8 @@ fn expected_bytes(znode: &Znode, step: Step) -> usize {
 struct Children {
     parent: String,
     depth: usize,
-    /// The sorted names, separated by slashes. A string for each would take several times as much.
+    /// The sorted names, separated by slashes. A `String` for each name would take several times as
+    /// much memory.
     names: String,
     /// Where the next name begins.
     offset: usize,
