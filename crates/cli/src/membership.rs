@@ -52,6 +52,7 @@ struct Member {
     quorum_port: i32,
     election_port: i32,
     is_observer: bool,
+    /// The host and port for plaintext clients.
     client: Option<(String, i32)>,
     /// The host and port for TLS clients.
     secure_client: Option<(String, i32)>,

@@ -54,12 +54,18 @@ fn first_invalid(path: &str) -> Option<(usize, &'static str)> {
     let slash = u16::from(b'/');
     let dot = u16::from(b'.');
     for at in 1..units.len() {
-        let ends = units.get(at + 1).is_none_or(|unit| *unit == slash);
+        let ends_component = units.get(at + 1).is_none_or(|unit| *unit == slash);
         let reason = match units[at] {
             0 => "null character not allowed",
             unit if unit == slash && units[at - 1] == slash => "empty node name specified",
-            unit if unit == dot && ends && units[at - 1] == slash => "relative paths not allowed",
-            unit if unit == dot && ends && units[at - 1] == dot && units[at - 2] == slash => {
+            unit if unit == dot && ends_component && units[at - 1] == slash => {
+                "relative paths not allowed"
+            }
+            unit if unit == dot
+                && ends_component
+                && units[at - 1] == dot
+                && units[at - 2] == slash =>
+            {
                 "relative paths not allowed"
             }
             0x01..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0.. => "invalid character",

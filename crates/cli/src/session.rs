@@ -148,7 +148,8 @@ impl Session {
     ) -> CallResult<T> {
         check_path(path)?;
         let result = self.call_unchecked(path, call);
-        interrupt::check().and(result)
+        interrupt::check()?;
+        result
     }
 
     /// Like [`Self::call`], for a write. The result is recorded for the report of an interrupted

@@ -328,7 +328,8 @@ impl Shell {
 
     fn redo(&mut self, number: &str) -> Result<ControlFlow<()>, Failure> {
         let number = text::decode_number(number)?;
-        let line = self.history.get(&number).filter(|_| number < self.command_count).cloned();
+        let is_earlier_command = number < self.command_count;
+        let line = if is_earlier_command { self.history.get(&number).cloned() } else { None };
         let line = line.ok_or_else(|| Failure::refused("Command index out of range"))?;
         let tokens = self.tokenize(&line)?;
         if tokens.first().is_some_and(|name| name == "redo") {

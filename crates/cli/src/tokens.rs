@@ -2,7 +2,7 @@
 //! token. There are no escapes.
 
 /// Returns whether a character is whitespace, as `\s` in Java's regular expressions.
-fn is_blank(c: char) -> bool {
+fn is_java_whitespace(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\u{b}' | '\u{c}' | '\r')
 }
 
@@ -14,9 +14,10 @@ pub(crate) fn split(line: &str) -> Vec<String> {
     let mut tokens = Vec::new();
     let mut at = 0;
     while at < characters.len() {
-        let first = at + characters[at..].iter().take_while(|c| is_blank(**c)).count();
-        let bare_end =
-            |from: usize| from + characters[from..].iter().take_while(|c| !is_blank(**c)).count();
+        let first = at + characters[at..].iter().take_while(|c| is_java_whitespace(**c)).count();
+        let bare_end = |from: usize| {
+            from + characters[from..].iter().take_while(|c| !is_java_whitespace(**c)).count()
+        };
         // `token` is the range of the token's text, and `end` the index after any closing quote.
         let (token, end) = match characters.get(first) {
             Some(&quote @ ('"' | '\'')) => {
@@ -34,7 +35,7 @@ pub(crate) fn split(line: &str) -> Vec<String> {
         };
 
         tokens.push(characters[token].iter().collect());
-        at = end + characters[end..].iter().take_while(|c| is_blank(**c)).count();
+        at = end + characters[end..].iter().take_while(|c| is_java_whitespace(**c)).count();
     }
     tokens
 }
@@ -47,7 +48,7 @@ pub(crate) fn split_commands(text: &str) -> Vec<&str> {
     for (at, c) in text.char_indices() {
         match c {
             _ if at < quoted_until => {}
-            '"' | '\'' if text[..at].ends_with(is_blank) => {
+            '"' | '\'' if text[..at].ends_with(is_java_whitespace) => {
                 quoted_until = text[at + 1..].find(c).map_or(0, |length| at + length + 2);
             }
             '\r' | '\n' => {
@@ -59,7 +60,7 @@ pub(crate) fn split_commands(text: &str) -> Vec<&str> {
     }
 
     commands.push(&text[start..]);
-    commands.retain(|command| !command.chars().all(is_blank));
+    commands.retain(|command| !command.chars().all(is_java_whitespace));
     commands
 }
 

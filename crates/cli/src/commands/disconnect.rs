@@ -46,9 +46,11 @@ pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let target = arguments.operand(1);
-    let now = arguments.parsed.has("f");
-    let mut response: ClosedConnections =
-        send_request(context, &ClientAdminRequest::End { target: target.to_owned(), now })?;
+    let is_forced = arguments.parsed.has("f");
+    let mut response: ClosedConnections = send_request(
+        context,
+        &ClientAdminRequest::End { target: target.to_owned(), now: is_forced },
+    )?;
 
     let mut lines = closed_lines(&response);
     let ending =

@@ -106,7 +106,10 @@ fn parse_acl_entry(value: &Value) -> Option<Acl> {
     // Only the permissions are parsed, so any scheme and id will do.
     let mut warnings = Vec::new();
     let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut warnings);
-    let perms = parsed.first().filter(|_| warnings.is_empty())?.perms;
+    if !warnings.is_empty() {
+        return None;
+    }
+    let perms = parsed.first()?.perms;
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 

@@ -212,7 +212,10 @@ impl Command {
         let mut found = Vec::new();
         let mut remaining = std::mem::take(tokens).into_iter();
         while let Some(token) = remaining.next() {
-            let long = token.strip_prefix("--").filter(|_| !tokens.iter().any(|seen| seen == "--"));
+            let long = match token.strip_prefix("--") {
+                Some(_) if tokens.iter().any(|seen| seen == "--") => None,
+                long => long,
+            };
             let (name, attached) = long.and_then(|long| long.split_once('=')).unzip();
             match self.switches.iter().find(|row| name.or(long) == Some(row.name)) {
                 Some(row) if row.has_value() => {

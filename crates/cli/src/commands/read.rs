@@ -78,7 +78,7 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
     }
 
     let stat = arguments.parsed.has("s").then_some(&stat);
-    let view = data.as_deref().filter(|_| is_pretty).map(oxkeeper_value::decode);
+    let view = if is_pretty { data.as_deref().map(oxkeeper_value::decode) } else { None };
     let text = || {
         // As in zkCli, null data becomes the text "null", which is then encoded.
         let bytes = data.as_deref().unwrap_or(b"null");

@@ -70,7 +70,7 @@ fn print_branch(
     is_last: &[bool],
     with_stat: bool,
 ) -> Result<(), Failure> {
-    let stat = znode.stat.as_ref().filter(|_| with_stat);
+    let stat = if with_stat { znode.stat.as_ref() } else { None };
     if with_stat && stat.is_none() {
         return Err(CallError::Keeper(ErrorCode::NO_AUTH, Some(znode.path.clone())).into());
     }

@@ -161,7 +161,8 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let version = text::version(arguments.parsed.value("v"))?;
 
     // Only `--file` adds the size hint, so that the message otherwise equals zkCli's.
-    let explained = |error| Failure::from(error).with_size_hint(file.map_or(0, |_| data.len()));
+    let hinted_bytes = if file.is_some() { data.len() } else { 0 };
+    let explained = |error| Failure::from(error).with_size_hint(hinted_bytes);
     let stat = context.session.set(path, &data, version).map_err(explained)?;
 
     if context.console.is_json() {

@@ -60,7 +60,8 @@ impl SortOrder {
     }
 
     pub(super) fn name(self) -> &'static str {
-        SORTS[self as usize].1
+        let (_, name, _) = SORTS[self as usize];
+        name
     }
 }
 
@@ -112,7 +113,7 @@ impl<'a> Clients<'a> {
 
     /// Returns the columns. The one that the table is sorted by is shown at any width.
     pub(super) fn columns(&self) -> Vec<Column> {
-        let sorted = SORTS[self.sort as usize].2;
+        let (_, _, sorted) = SORTS[self.sort as usize];
         self.visible(COLUMNS.map(|(title, rank)| (title, if title == sorted { 0 } else { rank })))
     }
 

@@ -120,24 +120,24 @@ impl Frame<'_> {
             .fold(0.0, |sum, rate| sum + rate);
         let clients: u64 = samples.iter().map(|sample| sample.connections).sum();
 
-        let idle = match samples.iter().filter(|sample| sample.not_serving_reason.is_some()).count()
-        {
-            0 => String::new(),
-            count => format!(", {count} not serving"),
-        };
+        let not_serving =
+            match samples.iter().filter(|sample| sample.not_serving_reason.is_some()).count() {
+                0 => String::new(),
+                count => format!(", {count} not serving"),
+            };
         let leader = self
             .servers
             .iter()
             .find(|server| server.sample.as_ref().is_ok_and(|sample| sample.role == "leader"));
         let leader = leader.map(|server| format!(", leader {}", server.name)).unwrap_or_default();
-        let quit = match self.has_colours {
+        let key_help = match self.has_colours {
             true => format!(", clients by {} (keys c r i o u w e), q quits", self.sort.name()),
             false => String::new(),
         };
 
         format!(
-            "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
-             s{quit}",
+            "{} of {} servers answer{not_serving}{leader}, {clients} clients, {} requests/s, \
+             every {:.1} s{key_help}",
             samples.len(),
             self.servers.len(),
             abbreviate(rate),
@@ -284,13 +284,15 @@ fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
     let optional =
         |number: Option<u64>| number.map_or("-".to_owned(), |number| abbreviate(number as f64));
 
+    let [_, average_latency, maximum_latency] = &sample.latency;
+
     vec![
         server.name.clone(),
         sample.role.clone(),
         rate(|rates| rates.received_rate),
         rate(|rates| rates.sent_rate),
-        latency(&sample.latency[1]),
-        latency(&sample.latency[2]),
+        latency(average_latency),
+        latency(maximum_latency),
         abbreviate(sample.outstanding as f64),
         abbreviate(sample.connections as f64),
         optional(sample.watches),

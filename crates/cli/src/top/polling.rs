@@ -145,13 +145,13 @@ fn poll_details(
 
     // The AdminServer is looked for at the first refusal. Once it is known it is asked first, since
     // the whitelist probably lacks the further commands, too.
-    let found: OnceCell<Option<AdminServer>> = OnceCell::new();
+    let admin_server: OnceCell<Option<AdminServer>> = OnceCell::new();
     for (command, read) in commands {
         if !is_needed(command, sample) {
             continue;
         }
 
-        let known = found.get().and_then(Option::as_ref);
+        let known = admin_server.get().and_then(Option::as_ref);
         if known.is_some_and(|admin| sample.read_admin(admin, command).is_ok()) {
             continue;
         }
@@ -170,7 +170,7 @@ fn poll_details(
             unanswered.push(command);
         }
 
-        let admin = found.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
+        let admin = admin_server.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
         if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, command).is_err()) {
             sample.disallowed_commands.push(command);
         }

@@ -206,7 +206,7 @@ impl Sample {
         // A follower that is down must count as expected. So use the number of voters minus the
         // leader, and the number of connected learners only if the voters are not reported.
         let expected = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
-        self.followers = connected.and(expected).zip(synced);
+        self.followers = if connected.is_some() { expected.zip(synced) } else { None };
     }
 
     pub(super) fn read_cons(&mut self, text: &str) {

@@ -20,16 +20,19 @@ impl Table<'_> {
     /// Returns the table in parts that each fit the width, with the titles as their first line. The
     /// first part has the most important columns, and each part begins with the first column.
     pub(super) fn parts(&self, width: usize) -> Vec<Vec<String>> {
+        let rank = |at: usize| {
+            let (_, rank) = self.columns[at];
+            rank
+        };
+
         let mut widths: Vec<usize> = (0..self.columns.len()).map(|at| self.widest(at)).collect();
         // A long name or path must not crowd out the columns of rank 0.
-        let needed: usize = (1..widths.len())
-            .filter(|at| self.columns[*at].1 == 0)
-            .map(|at| GAP + widths[at])
-            .sum();
+        let needed: usize =
+            (1..widths.len()).filter(|at| rank(*at) == 0).map(|at| GAP + widths[at]).sum();
         widths[0] = widths[0].min(width.saturating_sub(needed).max(width / 4));
 
         let mut remaining: Vec<usize> = (1..widths.len()).collect();
-        remaining.sort_by_key(|at| self.columns[*at].1);
+        remaining.sort_by_key(|at| rank(*at));
         let mut parts = Vec::new();
         while !remaining.is_empty() {
             let mut used = widths[0];

@@ -99,10 +99,12 @@ impl Expression {
                     }
                     value => {
                         let test = Test::parse(token, value)?;
-                        expression.tests.push((test, !std::mem::take(&mut is_negated)));
+                        expression.tests.push((test, !is_negated));
+                        is_negated = false;
                     }
                 },
             }
+            // A `-not` that is still pending was followed by something other than a test.
             if is_negated {
                 break;
             }

@@ -160,7 +160,9 @@ impl Exporter<'_> {
             next_sequence,
         };
 
-        if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
+        if let Some(id) = node.masked_id()
+            && !self.accepts_masked
+        {
             return Err(Failure::refused(text::escape_controls(&format!(
                 "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
                  ADMIN permission, and importing this ACL would lock that user out. Authenticate \

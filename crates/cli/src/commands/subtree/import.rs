@@ -65,7 +65,10 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let result = importer.import_all(&source, &states);
 
     let report = importer.report;
-    match report.failure().cloned().or(result.and_then(|()| Ok(interrupt::check()?)).err()) {
+    // A failed request takes precedence over a read error or a signal.
+    let request_failure = report.failure().cloned();
+    let other_failure = result.and_then(|()| Ok(interrupt::check()?)).err();
+    match request_failure.or(other_failure) {
         Some(failure) => Err(report.print_incomplete(context, failure)),
         None => restore_counters(context, &report, sequences, max_children),
     }
@@ -273,7 +276,7 @@ impl Importer<'_> {
                 if error.is(ErrorCode::NODE_EXISTS)
                     && self.on_existing != OnExisting::KeepIfSame =>
             {
-                self.keep_or_replace(&path, &node, AclMatch::Other)
+                self.keep_or_replace(&path, &node, AclMatch::Different)
             }
             Err(error) => self.report.fail(&path, &node, "create", error),
         }

@@ -45,7 +45,7 @@ pub(super) enum AclMatch {
     Same,
     /// The same but for digest hashes, which a server masks for a client without ADMIN.
     Masked,
-    Other,
+    Different,
 }
 
 /// Why no child can be created in a parent.
@@ -193,7 +193,7 @@ impl<'a> Plan<'a> {
             }
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_AUTH) => {
                 self.unreadable.insert(path.clone());
-                (vec!["unreadable"], AclMatch::Other)
+                (vec!["unreadable"], AclMatch::Different)
             }
             (data, acl) => self.compare(&path, &node, &data?, &acl?)?,
         };
@@ -301,19 +301,19 @@ impl<'a> Plan<'a> {
             let id = text::data(entry.id);
             let user = wanted.id.split(':').next();
             if entry.perms != wanted.perms || text::data(entry.scheme) != wanted.scheme {
-                AclMatch::Other
+                AclMatch::Different
             } else if id == wanted.id {
                 AclMatch::Same
             } else if wanted.scheme == "digest" && id.strip_suffix(":x") == user {
                 AclMatch::Masked
             } else {
-                AclMatch::Other
+                AclMatch::Different
             }
         });
         let acl = match acl_matches.max() {
             _ if self.keeps_acls => AclMatch::Same,
             Some(worst) if entries.len() == node.acl.len() => worst,
-            _ => AclMatch::Other,
+            _ => AclMatch::Different,
         };
         self.masked += u64::from(acl == AclMatch::Masked);
         let is_same_data = data.unwrap_or_default() == node.data.as_deref().unwrap_or_default();
@@ -327,7 +327,7 @@ impl<'a> Plan<'a> {
 
         let parts = [
             ("data", !is_same_data),
-            ("ACL", acl == AclMatch::Other),
+            ("ACL", acl == AclMatch::Different),
             ("kind", is_transient && self.on_existing != OnExisting::Replace),
         ];
         Ok((parts.into_iter().filter_map(|(part, differs)| differs.then_some(part)).collect(), acl))
@@ -404,12 +404,12 @@ impl<'a> Plan<'a> {
         let (raised, children) = self.print_counters();
 
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
-        let needs_all = children > max_children;
+        let exceeds_limit = children > max_children;
         let conflicts = self.conflicts.len();
         let rewritten = if self.on_existing == OnExisting::Replace { unchanged } else { 0 };
         self.context.print_result(
             || {
-                let limit = if needs_all { " Raising all of them needs -s." } else { "" };
+                let limit = if exceeds_limit { " Raising all of them needs -s." } else { "" };
                 let rewrite = match rewritten {
                     0 => String::new(),
                     _ => format!(
@@ -428,7 +428,7 @@ impl<'a> Plan<'a> {
                 json!({
                     "dryRun": true, "path": root, "created": created, "replaced": replaced,
                     "unchanged": unchanged, "existing": conflicts, "skipped": skipped,
-                    "countersRaised": raised, "countersOverLimit": needs_all,
+                    "countersRaised": raised, "countersOverLimit": exceeds_limit,
                     "rewritten": rewritten,
                 })
             },

@@ -21,20 +21,20 @@ pub(super) struct Target {
 impl Target {
     /// Opens the destination. Returns a handle to write to, and the target to keep afterwards.
     pub(super) fn create(name: &Path) -> io::Result<(File, Self)> {
-        let earlier = fs::metadata(name).ok();
+        let existing = fs::metadata(name).ok();
         // Replace the target of a symbolic link, not the link.
         let path = fs::canonicalize(name).unwrap_or_else(|_| name.to_owned());
         // A replacement stays private until `copy_access` gives it the existing file's access.
-        let mode = if earlier.is_some() { 0o600 } else { NEW_FILE_MODE };
+        let mode = if existing.is_some() { 0o600 } else { NEW_FILE_MODE };
 
         // If no temporary file can be created, write in place below: the file may be writable
         // although its directory is not.
-        if earlier.as_ref().is_none_or(Metadata::is_file)
+        if existing.as_ref().is_none_or(Metadata::is_file)
             && let Ok((file, temporary)) = create_temporary(&path, mode)
         {
             let target = Self { file, path, temporary: Some(temporary) };
-            if let Some(earlier) = &earlier {
-                copy_access(earlier, &target.file)?;
+            if let Some(existing) = &existing {
+                copy_access(existing, &target.file)?;
             }
             return Ok((target.file.try_clone()?, target));
         }
@@ -83,9 +83,9 @@ fn create_temporary(path: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
 }
 
 /// Copies the group and the mode. A different group gets only the access that everyone had.
-fn copy_access(earlier: &Metadata, file: &File) -> io::Result<()> {
-    let mut mode = earlier.mode() & 0o777;
-    if fchown(file, None, Some(earlier.gid())).is_err() {
+fn copy_access(existing: &Metadata, file: &File) -> io::Result<()> {
+    let mut mode = existing.mode() & 0o777;
+    if fchown(file, None, Some(existing.gid())).is_err() {
         // Keep a group permission bit only if the same bit is set for other users.
         mode &= 0o707 | (mode << 3);
     }
