@@ -13,12 +13,16 @@ pub struct Health {
     /// `none`, `reads` or `all`.
     pub serving: String,
     pub role: String,
+    /// The id of this server, which `members` lacks after its removal. `None` if it is standalone.
+    pub sid: Option<i64>,
     pub leader: Option<i64>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.
     pub findings: Vec<Finding>,
     pub members: Vec<Member>,
+    /// Only a serving leader reports it.
+    pub quorum: Option<Quorum>,
     pub ports: Vec<Port>,
 }
 
@@ -66,6 +70,29 @@ pub struct Member {
     /// The TLS address in its `server.N` line; omitted if the line has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub secure_client: String,
+}
+
+/// The voters that a leader can count on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Quorum {
+    /// What decides whether some voters are a quorum: one of the constants of this type.
+    pub rule: String,
+    /// The ids of the voters that acknowledge proposals in time, including the leader's.
+    pub in_sync: Vec<i64>,
+}
+
+impl Quorum {
+    /// More than half of the voters are a quorum.
+    pub const MAJORITY: &str = "majority";
+    /// Votes are counted by groups and weights.
+    pub const GROUPS: &str = "groups";
+    /// An oracle may let one of two voters continue alone.
+    pub const ORACLE: &str = "oracle";
+    /// A pending configuration needs a quorum too.
+    pub const RECONFIGURATION: &str = "reconfiguration";
+    /// A voter is configured with other voters than the leader.
+    pub const DISPUTED: &str = "disputed";
 }
 
 /// The security settings of a port.

@@ -159,6 +159,7 @@ impl HealthObservations {
             role: peer.role(),
             is_unlisted_observer: startup_config.is_observer && !has_served_as_member,
             has_auto_reconfig: startup_config.static_config.is_some(),
+            has_oracle: startup_config.options.oracle_path.is_some(),
             leader: peer.upstream(),
             config: self.with_known_hosts(startup_config, peer.config()),
             pending_config: (last_seen.version > peer.config().version).then(|| last_seen.clone()),

@@ -17,6 +17,7 @@ mod membership;
 mod non_voter;
 mod other_members;
 mod pending_config;
+mod quorum;
 pub(super) mod refused_clients;
 pub(super) mod replaced_data;
 pub(super) mod security;
@@ -140,10 +141,12 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         wanted_voters: None,
         serving: serving(facts, are_writes_stalled),
         role: own_role(facts),
+        sid: facts.ensemble.as_ref().map(|ensemble| ensemble.me),
         leader: facts.ensemble.as_ref().and_then(|ensemble| ensemble.leader),
         since_ms: wall_ms(facts, facts.service.since_ms),
         now_ms: facts.now.wall_ms,
         findings,
+        quorum: quorum::describe(facts, &members),
         members,
         headroom,
         ports: Vec::new(),

@@ -155,6 +155,8 @@ pub struct EnsembleFacts {
     pub is_unlisted_observer: bool,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub has_auto_reconfig: bool,
+    /// Whether `oraclePath` is set.
+    pub has_oracle: bool,
     /// The server that it learns from, or itself if it leads.
     pub leader: Option<Sid>,
     /// The active configuration, with real hosts in place of wildcards where they are known.

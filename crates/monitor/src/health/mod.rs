@@ -31,6 +31,7 @@ pub use ports::{Port, PortTls};
 pub use quorum_tls::TlsMismatch;
 pub use text::format_time;
 
+use oxkeeper_admin_api::health::Quorum;
 use oxkeeper_zab::Sid;
 
 macro_rules! kinds {
@@ -234,6 +235,8 @@ pub struct Health {
     pub serving: Serving,
     /// This server's role.
     pub role: DisplayRole,
+    /// This server's id, unless it is standalone.
+    pub sid: Option<Sid>,
     /// The leader, unless there is none or the server is standalone.
     pub leader: Option<Sid>,
     /// Since when the server serves, or does not, ms since 1970.
@@ -244,6 +247,8 @@ pub struct Health {
     pub findings: Vec<Finding>,
     /// All members; empty on a standalone server.
     pub members: Vec<MemberHealth>,
+    /// The voters that this server can count on, if it leads.
+    pub quorum: Option<Quorum>,
     /// The resources of the process, and the znodes and clients that are near a limit.
     pub headroom: Vec<Headroom>,
     /// The security settings of each port. The server fills these in; they do not affect the
@@ -269,11 +274,13 @@ impl Health {
             wanted_voters: None,
             serving: Serving::None,
             role: DisplayRole::Looking,
+            sid: None,
             leader: None,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],
             members: Vec::new(),
+            quorum: None,
             headroom: Vec::new(),
             ports: Vec::new(),
         }

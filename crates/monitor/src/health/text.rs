@@ -142,11 +142,13 @@ impl Health {
             summary: self.summary(),
             serving: self.serving.as_str().to_owned(),
             role: self.role.as_str().to_owned(),
+            sid: self.sid.map(|sid| sid.0),
             leader: self.leader.map(|leader| leader.0),
             since_ms: self.since_ms,
             now_ms: self.now_ms,
             findings: self.findings.iter().map(finding).collect(),
             members: self.members.iter().map(member).collect(),
+            quorum: self.quorum.clone(),
             ports: self.ports.iter().map(super::Port::api_view).collect(),
         })
     }

@@ -33,7 +33,7 @@ pub(super) fn txn_count(
     }
 }
 
-fn is_late(facts: &Facts, lag: &LearnerLag) -> bool {
+pub(super) fn is_late(facts: &Facts, lag: &LearnerLag) -> bool {
     waited_ms(facts, lag.since_ms) > grace_period_ms(facts)
 }
 

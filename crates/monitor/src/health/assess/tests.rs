@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const NOW: Now = Now { mono_ms: 90_000_000, wall_ms: 1_700_000_000_000 };
 const LONG_AGO_MS: u64 = NOW.mono_ms - 3_600_000;
 
-fn seconds_ago(seconds: u64) -> u64 {
+pub(super) fn seconds_ago(seconds: u64) -> u64 {
     NOW.mono_ms - seconds * 1000
 }
 
@@ -92,6 +92,7 @@ pub(super) fn member(role: Role) -> Facts {
         role,
         is_unlisted_observer: false,
         has_auto_reconfig: false,
+        has_oracle: false,
         leader: Some(leader).filter(|_| role != Role::Looking),
         config,
         pending_config: None,
@@ -335,7 +336,7 @@ fn leader_reports_missing_lagging_and_differently_configured_members() {
     assert_eq!(found(&differs), [(Kind::MemberDiffers, Severity::Warning, Some(3))]);
 }
 
-fn lag_of(seconds: u64) -> LearnerLag {
+pub(super) fn lag_of(seconds: u64) -> LearnerLag {
     LearnerLag { position: Zxid::new(1, 7), since_ms: seconds_ago(seconds), is_log_slow: false }
 }
 
