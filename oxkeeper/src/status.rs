@@ -1,16 +1,19 @@
-//! `oxkeeper status`: the role and health of each server. [`view`] finds out what a server knows of
-//! its ensemble, [`split_brain`] compares these views, and [`report`] prints the result.
+//! `oxkeeper status`: the role and health of each server. [`responses`] asks the servers, [`view`]
+//! finds out what one knows of its ensemble, and [`split_brain`] compares these views. [`voters`]
+//! derives votes, lags and the fault tolerance, and [`report`] prints the result.
 
 mod cluster;
 mod report;
+mod responses;
 mod split_brain;
+mod table;
 mod view;
+mod voters;
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::address::Address;
-use oxkeeper_cli::query::send_command;
-use oxkeeper_cli::srvr::Srvr;
 use report::Report;
+use responses::Responses;
 use split_brain::Conflict;
 use std::time::Duration;
 use view::ServerView;
@@ -21,25 +24,8 @@ use view::ServerView;
 const CONFIRMATIONS: usize = 2;
 const CONFIRMATION_PAUSE: Duration = Duration::from_secs(1);
 
-/// What one server answers.
-struct Responses {
-    srvr: Result<String, Failure>,
-    hlth: Option<String>,
-}
-
-impl Responses {
-    fn query(server: &Address, timeout: Duration) -> Self {
-        let srvr = send_command(server, "srvr", timeout);
-        // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
-        let may_be_oxkeeper =
-            srvr.as_ref().is_ok_and(|text| Srvr(text).is_oxkeeper() || Srvr(text).is_not_serving());
-        let hlth = may_be_oxkeeper.then(|| send_command(server, "hlth", timeout).ok()).flatten();
-        Self { srvr, hlth }
-    }
-}
-
 /// Returns the servers of arguments that may be connection strings: `zk1:2181,zk2:2181/chroot`.
-fn listed_servers(arguments: &[String]) -> Vec<&str> {
+pub(crate) fn listed_servers(arguments: &[String]) -> Vec<&str> {
     arguments
         .iter()
         .flat_map(|list| {
@@ -58,43 +44,30 @@ pub(crate) fn run_cluster(
 ) -> Result<u8, Failure> {
     let cluster::Cluster { servers, problems } =
         cluster::discover(&listed_servers(arguments), timeout)?;
-    Ok(Report { warnings: problems, ..query(&servers, timeout, is_json)? }.finish(is_json))
+    Ok(Report { warnings: problems, ..query(&servers, timeout)? }.print(is_json))
 }
 
 /// Prints each server's role and state, and what is wrong. The exit code is 1 if one does not serve
 /// reads and writes, or if they form a split brain.
 pub(crate) fn run(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
-    Ok(query(arguments, timeout, is_json)?.finish(is_json))
+    Ok(query(arguments, timeout)?.print(is_json))
 }
 
-/// Queries the servers. Lines of text are printed at once, since the next server may time out.
-fn query(arguments: &[String], timeout: Duration, is_json: bool) -> Result<Report, Failure> {
-    let servers = listed_servers(arguments);
-    let addresses = servers
-        .iter()
-        .map(|server| Ok((*server, Address::parse(server)?)))
-        .collect::<Result<Vec<_>, Failure>>()?;
-    let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
+fn query(arguments: &[String], timeout: Duration) -> Result<Report, Failure> {
+    let names: Vec<String> = listed_servers(arguments).into_iter().map(str::to_owned).collect();
+    let addresses = names.iter().map(|name| Address::parse(name)).collect::<Result<Vec<_>, _>>()?;
 
-    let mut report = Report::default();
-    let mut serving = Vec::new();
-    for (server, address) in addresses {
-        let responses = Responses::query(&address, timeout);
-        if let Ok(srvr) = &responses.srvr {
-            serving.extend(ServerView::new(&address, srvr, responses.hlth.as_deref()));
-        }
-        if !is_json {
-            say!("{server:width$}  {}", responses.line());
-        }
-        report.servers.push((server.to_owned(), responses));
-    }
-
-    report.conflicts = persistent_conflicts(serving, timeout);
-    Ok(report)
+    let servers = Responses::query_all(&addresses, timeout);
+    let conflicts = persistent_conflicts(servers.iter().filter_map(view_of).collect(), timeout);
+    Ok(Report { names, servers, conflicts, warnings: Vec::new() })
 }
 
-/// Returns the conflicts that persist. The servers answer one after the other, so around an
-/// election a single round can show both the old leader and the new one.
+fn view_of(server: &Responses) -> Option<ServerView> {
+    ServerView::new(&server.address, server.srvr.as_ref().ok()?, server.hlth.as_deref())
+}
+
+/// Returns the conflicts that persist. The servers do not answer at the same instant, so around
+/// an election a single round can show both the old leader and the new one.
 fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Conflict> {
     let mut conflicts = find_conflicts(&mut views, timeout);
     for _ in 0..CONFIRMATIONS {
@@ -103,10 +76,7 @@ fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Co
         }
         std::thread::sleep(CONFIRMATION_PAUSE);
 
-        let query_again = |ServerView { address, .. }: &ServerView| {
-            let Responses { srvr, hlth } = Responses::query(address, timeout);
-            ServerView::new(address, &srvr.ok()?, hlth.as_deref())
-        };
+        let query_again = |view: &ServerView| view_of(&Responses::query(&view.address, timeout));
         views = views.iter().filter_map(query_again).collect();
         let current = find_conflicts(&mut views, timeout);
         conflicts.retain(|conflict| current.contains(conflict));

@@ -460,7 +460,7 @@ fn history_omits_the_old_client_address_after_a_session_moves() {
     };
     wait_until("the note of the client", || clients(&ensemble) == [true]);
     let status = output(&ensemble.members[1].server, "status --cluster SERVER");
-    assert_eq!(status.lines().filter(|line| line.contains(" connections ")).count(), 3, "{status}");
+    assert_eq!(status.lines().filter(|line| line.contains(" yes ")).count(), 3, "{status}");
 
     ensemble.kill(0);
     // The end of the connection is known to a tick of the kernel's clock.

@@ -1,6 +1,6 @@
 //! `status --cluster`: finds the client addresses of all members from the servers that were named.
 
-use super::Responses;
+use super::responses::Responses;
 use super::view::{self, Membership, ServerLine};
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::address::Address;
@@ -51,15 +51,22 @@ pub(super) fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Fai
 
 /// Asks a server for its id and its members; `None` if it is down or standalone.
 fn membership(server: &Address, timeout: Duration) -> Option<Membership> {
-    let Responses { srvr, hlth } = Responses::query(server, timeout);
+    let Responses { srvr, hlth, .. } = Responses::query(server, timeout);
     srvr.ok().filter(|srvr| Srvr(srvr).mode() != Some("standalone"))?;
-    Some(match hlth.and_then(|text| serde_json::from_str(&text).ok()) {
-        Some(health) => view::members_in_health(&health),
-        None => view::query_members(server, timeout),
-    })
+
+    let Some(health) = hlth.and_then(|text| serde_json::from_str(&text).ok()) else {
+        return Some(view::query_members(server, timeout));
+    };
+    let (listed_id, members) = view::members_in_health(&health);
+    Some((listed_id.or(health.sid), members))
 }
 
-fn may_be_same(one: &Address, other: &Address, resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> bool {
+/// Returns whether two addresses have the same port, and hosts with a name or address in common.
+pub(super) fn may_be_same(
+    one: &Address,
+    other: &Address,
+    resolve: &dyn Fn(&str) -> Vec<IpAddr>,
+) -> bool {
     let share_ip = || {
         let ips = resolve(&one.host);
         resolve(&other.host).iter().any(|ip| ips.contains(ip))
@@ -117,15 +124,17 @@ fn addresses(
         }
     }
 
-    if own_id.is_none() && (found.is_empty() || !problems.is_empty()) {
-        found.push((None, queried));
+    // A removed server still serves clients, although no line leads to it.
+    let is_removed = own_id.is_some_and(|id| !members.contains_key(&id));
+    if is_removed || (own_id.is_none() && (found.is_empty() || !problems.is_empty())) {
+        found.push((*own_id, queried));
     }
     found
 }
 
 /// Derives the client address of a member from the `server.N` line that `queried` has for it, or
 /// returns why that is not possible.
-fn client_address(
+pub(super) fn client_address(
     queried: &Address,
     (own_id, members): &Membership,
     line: &ServerLine,
@@ -213,6 +222,7 @@ mod tests {
             ("a:1", None, "a;a:1 b;a:1", "a:1 a:1", 1),
             ("127.0.0.1:1", None, "127.0.0.1 127.0.0.2", "127.0.0.1:1", 2),
             ("a:1", None, "", "a:1", 1),
+            ("c:1", Some(3), "a b", "a:1 b:1 c:1", 0),
         ] {
             assert_eq!(found(queried, own_id, lines), (expected.to_owned(), problems), "{lines}");
         }

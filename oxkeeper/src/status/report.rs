@@ -1,50 +1,105 @@
 //! Formats the result of `status` as text or JSON, and derives its exit code.
 
-use super::Responses;
+use super::responses::{Responses, State};
 use super::split_brain::Conflict;
-use oxkeeper_admin_api::health as api;
+use super::table;
+use super::voters::{FaultTolerance, Standing, Voters};
 use oxkeeper_cli::health::{self, Health};
 use oxkeeper_cli::srvr::Srvr;
 use serde_json::{Value, json};
 
+/// Scripts rely on the first two columns.
+const HEADINGS: [&str; 10] = [
+    "ADDRESS",
+    "ROLE",
+    "ID",
+    "VOTE",
+    "LAG",
+    "ZXID",
+    "CONNECTIONS",
+    "NODES",
+    "LATENCY_MS",
+    "VERSION",
+];
+
 #[derive(Default)]
 pub(super) struct Report {
-    pub servers: Vec<(String, Responses)>,
+    /// The addresses as the user wrote them, in the order of `servers`.
+    pub names: Vec<String>,
+    pub servers: Vec<Responses>,
     pub conflicts: Vec<Conflict>,
     /// Why `--cluster` may have missed members.
     pub warnings: Vec<String>,
 }
 
 impl Report {
-    /// Prints the JSON object, or the text below the servers' lines. Returns the exit code.
-    pub(super) fn finish(&self, is_json: bool) -> u8 {
-        let is_ok = self.servers.iter().all(|(_, responses)| responses.is_ok())
-            && self.conflicts.is_empty()
-            && self.warnings.is_empty();
-
+    /// Prints the report, and returns the exit code.
+    pub(super) fn print(&self, is_json: bool) -> u8 {
         if is_json {
-            let servers: Value = self.servers.iter().map(|(name, it)| it.json(name)).collect();
-            let conflicts: Value = self.conflicts.iter().map(Conflict::to_string).collect();
-            let report = json!({
-                "ok": is_ok,
-                "servers": servers,
-                "split_brain": conflicts,
-                "warnings": self.warnings,
-            });
-            say!("{report}");
+            say!("{}", self.json());
         } else {
+            for line in self.summary() {
+                say!("{line}");
+            }
             self.print_details();
         }
-        u8::from(!is_ok)
+        u8::from(!self.is_ok())
+    }
+
+    fn is_ok(&self) -> bool {
+        self.servers.iter().all(Responses::is_ok)
+            && self.conflicts.is_empty()
+            && self.warnings.is_empty()
+    }
+
+    fn named_servers(&self) -> impl Iterator<Item = (&str, &Responses)> {
+        self.names.iter().map(String::as_str).zip(&self.servers)
+    }
+
+    fn fault_tolerance(&self, voters: &Voters<'_>) -> FaultTolerance {
+        if self.conflicts.is_empty() {
+            voters.fault_tolerance()
+        } else {
+            FaultTolerance::Unknown("split brain")
+        }
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let voters = Voters::new(&self.servers);
+        let servers: Value = (self.named_servers())
+            .map(|(name, server)| server_json(name, server, voters.standing(server)))
+            .collect();
+        let conflicts: Value = self.conflicts.iter().map(Conflict::to_string).collect();
+
+        json!({
+            "ok": self.is_ok(),
+            "servers": servers,
+            "fault_tolerance": self.fault_tolerance(&voters).spare_voters(),
+            "split_brain": conflicts,
+            "warnings": self.warnings,
+        })
+    }
+
+    /// Returns the lines of the table, and that of the fault tolerance.
+    pub(super) fn summary(&self) -> Vec<String> {
+        let voters = Voters::new(&self.servers);
+        let mut rows = vec![HEADINGS.map(str::to_owned).to_vec()];
+        for (name, server) in self.named_servers() {
+            rows.push(row(name, server, voters.standing(server)));
+        }
+
+        let mut lines = table::lines(&rows);
+        lines.push(format!("fault tolerance: {}", self.fault_tolerance(&voters)));
+        lines
     }
 
     fn print_details(&self) {
         let mut findings = Vec::new();
         let mut ports = Vec::new();
-        for (server, responses) in &self.servers {
-            let Some(health) = responses.health() else { continue };
+        for (server, responses) in self.named_servers() {
+            let Some(health) = responses.hlth.as_deref().and_then(Health::read) else { continue };
             ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
-            findings.extend(health.findings.into_iter().map(|finding| (server.as_str(), finding)));
+            findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
         }
 
         match &ports[..] {
@@ -75,77 +130,63 @@ impl Report {
     }
 }
 
-/// What the response to `srvr` says about a server.
-enum State<'a> {
-    Serving(Srvr<'a>),
-    NotServing(&'a str),
-    Down(String),
+/// Returns a cell for each heading, followed by the reason if the server is not serving.
+fn row(name: &str, server: &Responses, standing: Standing) -> Vec<String> {
+    let (role, srvr, reason) = match server.state() {
+        State::Serving(srvr) => (srvr.mode(), srvr, None),
+        State::NotServing(reason) => (Some("not serving"), Srvr(""), Some(reason.to_owned())),
+        State::Down(reason) => (Some("down"), Srvr(""), Some(reason)),
+    };
+
+    let mut cells = vec![
+        name.to_owned(),
+        cell(role),
+        cell(standing.id),
+        cell(standing.is_voter.map(|is_voter| if is_voter { "yes" } else { "no" })),
+        cell(standing.lag),
+        cell(srvr.field("Zxid")),
+        cell(srvr.field("Connections")),
+        cell(srvr.field("Node count")),
+        cell(srvr.field("Latency min/avg/max").map(health::latencies)),
+        cell(srvr.version()),
+    ];
+    cells.extend(reason.map(|reason| format!("({reason})")));
+    cells
 }
 
-impl Responses {
-    fn state(&self) -> State<'_> {
-        match &self.srvr {
-            Ok(text) if Srvr(text).mode().is_some() => State::Serving(Srvr(text)),
-            Ok(text) => State::NotServing(
-                text.lines().next().unwrap_or("connection closed without a response"),
-            ),
-            Err(failure) => State::Down(failure.to_string()),
-        }
-    }
-
-    fn health(&self) -> Option<Health> {
-        self.hlth.as_deref().and_then(Health::read)
-    }
-
-    fn is_ok(&self) -> bool {
-        matches!(self.state(), State::Serving(_))
-            && self.health().is_none_or(|health| health.is_read_write)
-    }
-
-    /// Returns the server's line, without its name.
-    pub(super) fn line(&self) -> String {
-        let srvr = match self.state() {
-            State::Serving(srvr) => srvr,
-            State::NotServing(reason) => return format!("not serving: {reason}"),
-            State::Down(reason) => return format!("down  ({reason})"),
-        };
-
-        let field = |name| srvr.field(name).unwrap_or("?");
-        format!(
-            "{:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} ms (min/avg/max)  {}",
-            field("Mode"),
-            field("Connections"),
-            field("Node count"),
-            field("Zxid"),
-            health::latencies(field("Latency min/avg/max")),
-            srvr.version().unwrap_or("?")
-        )
-    }
-
-    fn json(&self, server: &str) -> Value {
-        let (state, srvr, error) = match self.state() {
-            State::Serving(srvr) => ("serving", srvr, None),
-            State::NotServing(reason) => ("not-serving", Srvr(""), Some(reason.to_owned())),
-            State::Down(reason) => ("down", Srvr(""), Some(reason)),
-        };
-
-        let count = |name| srvr.field(name)?.parse::<u64>().ok();
-        let latency = srvr.field("Latency min/avg/max").map(|text| {
-            let number = |index| text.split('/').nth(index)?.parse::<f64>().ok();
-            json!({"min": number(0), "avg": number(1), "max": number(2)})
-        });
-        json!({
-            "server": server,
-            "ok": self.is_ok(),
-            "state": state,
-            "error": error,
-            "mode": srvr.mode(),
-            "version": srvr.version(),
-            "zxid": srvr.field("Zxid"),
-            "connections": count("Connections"),
-            "nodes": count("Node count"),
-            "latency_ms": latency,
-            "health": self.hlth.as_deref().and_then(api::Health::read),
-        })
-    }
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
+
+fn server_json(name: &str, server: &Responses, standing: Standing) -> Value {
+    let (state, srvr, error) = match server.state() {
+        State::Serving(srvr) => ("serving", srvr, None),
+        State::NotServing(reason) => ("not-serving", Srvr(""), Some(reason.to_owned())),
+        State::Down(reason) => ("down", Srvr(""), Some(reason)),
+    };
+
+    let count = |name| srvr.field(name)?.parse::<u64>().ok();
+    let latency = srvr.field("Latency min/avg/max").map(|text| {
+        let number = |index| text.split('/').nth(index)?.parse::<f64>().ok();
+        json!({"min": number(0), "avg": number(1), "max": number(2)})
+    });
+    json!({
+        "server": name,
+        "ok": server.is_ok(),
+        "state": state,
+        "error": error,
+        "mode": srvr.mode(),
+        "id": standing.id,
+        "voter": standing.is_voter,
+        "lag": standing.lag,
+        "version": srvr.version(),
+        "zxid": srvr.field("Zxid"),
+        "connections": count("Connections"),
+        "nodes": count("Node count"),
+        "latency_ms": latency,
+        "health": server.health(),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,255 @@
+//! Combines the responses into each server's id, vote and lag, and the number of voters that may
+//! still fail. The servers may be only some members, or belong to several ensembles, and one may be
+//! listed twice. A value that is in doubt is unknown.
+
+use super::responses::Responses;
+use super::{cluster, view};
+use oxkeeper_admin_api::health::{Health, Member, Quorum};
+use oxkeeper_cli::address::Address;
+use oxkeeper_monitor::health::Kind;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Two responses of one leader differ by less than this in the time at which it began to serve. It
+/// converts that time between two clocks for each response.
+const MAX_START_JITTER_MS: u64 = 100;
+
+/// A server's place in its ensemble. `None` is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Standing {
+    pub id: Option<i64>,
+    pub is_voter: Option<bool>,
+    /// The transactions that it has not acknowledged to the leader.
+    pub lag: Option<u64>,
+}
+
+/// How many more voters may fail before the quorum is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultTolerance {
+    Majority {
+        in_sync: usize,
+        voters: usize,
+    },
+    /// All servers are standalone.
+    NoEnsemble,
+    /// With the reason. No reason has the word "leader", which scripts search for to find its row.
+    Unknown(&'static str),
+}
+
+impl FaultTolerance {
+    pub(super) fn spare_voters(self) -> Option<usize> {
+        match self {
+            Self::Majority { in_sync, voters } => Some(in_sync.saturating_sub(voters / 2 + 1)),
+            Self::NoEnsemble => Some(0),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for FaultTolerance {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.spare_voters() {
+            Some(1) => write!(formatter, "1 more voter may fail")?,
+            Some(count) => write!(formatter, "{count} more voters may fail")?,
+            None => write!(formatter, "unknown how many more voters may fail")?,
+        }
+
+        match self {
+            Self::Majority { in_sync, voters } => {
+                write!(formatter, " ({in_sync} of {voters} in sync)")
+            }
+            Self::NoEnsemble => write!(formatter, " (no ensemble)"),
+            Self::Unknown(reason) => write!(formatter, " ({reason})"),
+        }
+    }
+}
+
+/// The queried servers, and the leaders among them.
+pub(super) struct Voters<'a> {
+    servers: &'a [Responses],
+    /// Each leader once, with its health unless it runs ZooKeeper.
+    leaders: Vec<(&'a Responses, Option<Health>)>,
+}
+
+impl<'a> Voters<'a> {
+    pub(super) fn new(servers: &'a [Responses]) -> Self {
+        let mut leaders: Vec<(&Responses, Option<Health>)> = Vec::new();
+        for server in servers {
+            // `hlth` is the later response.
+            let health = server.health();
+            let role = health.as_ref().map_or(server.mode(), |health| Some(&health.role));
+            if server.mode().is_none() || role != Some("leader") {
+                continue;
+            }
+
+            let is_known = |(known, known_health): &(&Responses, Option<Health>)| {
+                let healths = known_health.as_ref().zip(health.as_ref());
+                known.address == server.address
+                    || healths.is_some_and(|(known, health)| is_same_leader(known, health))
+            };
+            if !leaders.iter().any(is_known) {
+                leaders.push((server, health));
+            }
+        }
+        Self { servers, leaders }
+    }
+
+    pub(super) fn standing(&self, server: &Responses) -> Standing {
+        let health = server.health();
+        let own_id = health.as_ref().and_then(own_id);
+        let own_vote = health.as_ref().and_then(own_vote);
+        let Some((leader, id)) = self.find_leader(server) else {
+            return Standing { id: own_id, is_voter: own_vote, lag: None };
+        };
+
+        // A vote counts only if both the server and its leader think so.
+        let member = leader.members.iter().find(|member| member.sid == id);
+        let is_voter = member.is_some_and(has_vote) && own_vote != Some(false);
+        Standing { id: Some(id), is_voter: Some(is_voter), lag: member.and_then(lag) }
+    }
+
+    pub(super) fn fault_tolerance(&self) -> FaultTolerance {
+        let (leader, quorum) = match self.majority_leader() {
+            Ok(found) => found,
+            Err(_) if self.servers.iter().all(|it| it.mode() == Some("standalone")) => {
+                return FaultTolerance::NoEnsemble;
+            }
+            Err(reason) => return FaultTolerance::Unknown(reason),
+        };
+
+        // The leader notices a paused process only after seconds, and a full disk only on a write.
+        let failed = self.servers.iter().filter(|server| !server.is_ok());
+        let failed: Vec<i64> = failed.filter_map(|it| Some(self.find_leader(it)?.1)).collect();
+
+        FaultTolerance::Majority {
+            in_sync: quorum.in_sync.iter().filter(|id| !failed.contains(id)).count(),
+            voters: leader.members.iter().filter(|member| has_vote(member)).count(),
+        }
+    }
+
+    /// Returns the only leader, or why counting its voters does not tell how many may fail.
+    fn majority_leader(&self) -> Result<(&Health, &Quorum), &'static str> {
+        let (server, health) = match &self.leaders[..] {
+            [] => return Err("none of these servers leads"),
+            [leader] => leader,
+            _ => return Err("several of these servers lead"),
+        };
+
+        let unreported = "the leading server does not report its quorum";
+        let health = health.as_ref().ok_or(unreported)?;
+        let quorum = health.quorum.as_ref().ok_or(unreported)?;
+
+        match quorum.rule.as_str() {
+            Quorum::MAJORITY if server.is_ok() => Ok((health, quorum)),
+            Quorum::MAJORITY => Err("the leading server does not complete writes"),
+            Quorum::GROUPS => Err("the quorum uses groups or weights"),
+            Quorum::ORACLE => Err("the quorum uses an oracle"),
+            Quorum::RECONFIGURATION => Err("a reconfiguration is pending"),
+            Quorum::DISPUTED => Err("the servers list different voters"),
+            _ => Err("the quorum rule needs a newer version of this command"),
+        }
+    }
+
+    /// Returns the health of a server's leader and the server's id, if exactly one leader fits.
+    fn find_leader(&self, server: &Responses) -> Option<(&Health, i64)> {
+        let own = server.health();
+
+        let mut found = Vec::new();
+        for (leader, health) in &self.leaders {
+            let Some(health) = health else { continue };
+            let id = match &own {
+                Some(own) if is_in_ensemble(own, health) => own_id(own),
+                None if server.mode().is_none() => id_at(&server.address, &leader.address, health),
+                _ => None,
+            };
+            found.extend(id.map(|id| (health, id)));
+        }
+        found.pop().filter(|_| found.is_empty())
+    }
+}
+
+/// Release 0.5.0 has no `sid`, and tells its id only while it is a member.
+fn own_id(health: &Health) -> Option<i64> {
+    health.sid.or_else(|| health.members.iter().find(|it| it.is_self).map(|it| it.sid))
+}
+
+/// Returns whether a server has a vote by its own account; `None` if it is standalone.
+fn own_vote(health: &Health) -> Option<bool> {
+    if health.members.is_empty() {
+        return None;
+    }
+
+    let is_listed = health.members.iter().any(|member| member.is_self && has_vote(member));
+    let kinds = [Kind::NonVoter, Kind::HistoryGap].map(Kind::name);
+    let lacks_vote = health.findings.iter().any(|finding| kinds.contains(&finding.kind.as_str()));
+    Some(is_listed && !lacks_vote && health.role != "observer")
+}
+
+fn has_vote(member: &Member) -> bool {
+    member.role != "observer"
+}
+
+/// Returns the lag of a member in the health of its leader.
+fn lag(member: &Member) -> Option<u64> {
+    match member.state.as_str() {
+        _ if member.is_self => Some(0),
+        // The leader counts only from the end of the synchronisation, and reports 0 until then.
+        "joining" => None,
+        _ => member.behind,
+    }
+}
+
+fn is_same_leader(one: &Health, other: &Health) -> bool {
+    let addresses = one.members.iter().map(|member| &member.address);
+    own_id(one) == own_id(other)
+        && one.since_ms.abs_diff(other.since_ms) < MAX_START_JITTER_MS
+        && addresses.eq(other.members.iter().map(|member| &member.address))
+}
+
+/// Returns whether a server belongs to the ensemble of a leader, and has no other leader.
+fn is_in_ensemble(server: &Health, leader: &Health) -> bool {
+    let has_other_leader = match server.role.as_str() {
+        "leader" => return is_same_leader(server, leader),
+        "follower" => server.leader != own_id(leader),
+        // An observer may name its observer master.
+        _ => false,
+    };
+
+    // Ids alone prove nothing, since every ensemble has a server 1. Nor do all lines have to be
+    // equal: a server may list itself with a wildcard, and others with an alias or a proxy.
+    let is_shared = |own: &Member| leader.members.iter().any(|other| is_same_member(own, other));
+    !has_other_leader && server.members.iter().any(is_shared)
+}
+
+/// Returns whether two `server.N` lines have the same id and host, and a port in common.
+fn is_same_member(one: &Member, other: &Member) -> bool {
+    let host = |member: &Member| {
+        let host = Address::parse(&member.address).ok()?.host;
+        let is_wildcard = host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        (!is_wildcard).then_some(host)
+    };
+
+    let has_same_host = host(one).is_some() && host(one) == host(other);
+    let has_same_client_port = !one.client.is_empty() && one.client == other.client;
+    one.sid == other.sid && has_same_host && (one.address == other.address || has_same_client_port)
+}
+
+/// Returns the id of a server that cannot tell it, if exactly one of the leader's `server.N` lines
+/// has its client address.
+fn id_at(address: &Address, leader_address: &Address, leader: &Health) -> Option<i64> {
+    // Without DNS: its failure may be why the server is down, and each lookup would take seconds.
+    let resolve = |host: &str| match host {
+        "localhost" => vec![IpAddr::from(Ipv4Addr::LOCALHOST)],
+        _ => host.parse().into_iter().collect(),
+    };
+    let membership = view::members_in_health(leader);
+
+    let mut ids = Vec::new();
+    for (id, line) in &membership.1 {
+        let listed = cluster::client_address(leader_address, &membership, line, &resolve);
+        if listed.is_ok_and(|listed| cluster::may_be_same(&listed, address, &resolve)) {
+            ids.push(*id);
+        }
+    }
+    ids.pop().filter(|_| ids.is_empty())
+}
