@@ -44,11 +44,17 @@ pub fn send_command_with(
 ) -> Result<String, Failure> {
     let reason = match ask_host(security, &server.host, server.port, command, timeout) {
         // Java's TLS ports close plain connections without an answer.
-        Ok(response) if response.is_empty() && !security.has_tls() => format!(
-            "{server}: connection closed without a response. Either the server does not know the \
+        Ok(response)
+            if response.is_empty()
+                && !security.has_tls()
+                && !has_nothing_to_list(security, server, command, timeout) =>
+        {
+            format!(
+                "{server}: connection closed without a response. Either the server does not know the \
              command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
-            if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
-        ),
+                if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
+            )
+        }
         Ok(response) => return Ok(response),
         Err(error) => match error.kind() {
             ErrorKind::NotFound => format!("{}: unknown host", server.host),
@@ -62,6 +68,27 @@ pub fn send_command_with(
         },
     };
     Err(Failure::unexpected(reason))
+}
+
+/// Returns whether an empty response is an empty list. It looks the same as a TLS port, a dropped
+/// connection or an unknown command, so `srvr` must show a server that knows the command.
+pub fn has_nothing_to_list(
+    security: &Security,
+    server: &Address,
+    command: &str,
+    timeout: Duration,
+) -> bool {
+    if !matches!(command, "hash" | "busy") {
+        return false;
+    }
+
+    let response = ask_host(security, &server.host, server.port, "srvr", timeout);
+    let response = response.unwrap_or_default();
+    let srvr = Srvr(&response);
+
+    // ZooKeeper has `hash` since 3.6, and lacks `busy`.
+    let has_digests = |release: &str| !release.starts_with("3.4.") && !release.starts_with("3.5.");
+    srvr.is_oxkeeper() || (command == "hash" && srvr.release().is_some_and(has_digests))
 }
 
 /// Returns whether a response says that the command is not in `4lw.commands.whitelist`.
@@ -260,6 +287,28 @@ mod tests {
                 serve(move |command| if command == "hlth" { health } else { srvr }.to_owned());
             let why = diagnose_session_failure(&server);
             assert!(why.starts_with(&server) && why.contains(cause), "{srvr:?}: {why}");
+        }
+    }
+
+    #[test]
+    fn empty_response_is_accepted_only_from_a_server_that_knows_the_command() {
+        for (version, command, is_accepted) in [
+            (Some("3.9.6-oxkeeper-0.5.0"), "hash", true),
+            (Some("3.9.6-oxkeeper-0.5.0"), "busy", true),
+            (Some("3.9.6-oxkeeper-0.5.0"), "what", false),
+            (Some("3.9.6-oxkeeper-0.5.0"), "mntr", false),
+            (Some("3.6.4--d65253d"), "hash", true),
+            (Some("3.6.4--d65253d"), "busy", false),
+            (Some("3.5.10-34db9c3"), "hash", false),
+            // A TLS port, or a server that drops every connection.
+            (None, "hash", false),
+        ] {
+            let server = serve(move |request| match version {
+                Some(version) if request == "srvr" => format!("Zookeeper version: {version}, x\n"),
+                _ => String::new(),
+            });
+            let response = send_command(&Address::parse(&server).unwrap(), command, TIMEOUT * 30);
+            assert_eq!(response.is_ok(), is_accepted, "{version:?} {command}");
         }
     }
 
