@@ -87,7 +87,8 @@ fn insert_auth_options(arguments: &mut Vec<String>, variable: Variable<'_>) {
 fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
     let zoo_cfg = configuration_file(variable);
     let is_own_file = |argument: &String| {
-        let files = [Path::new(argument), &zoo_cfg].map(fs::canonicalize);
+        let file = argument.strip_prefix(oxkeeper_config::args::CONFIG_PREFIX).unwrap_or(argument);
+        let files = [Path::new(file), &zoo_cfg].map(fs::canonicalize);
         matches!(files, [Ok(named), Ok(own)] if named == own)
     };
 
@@ -202,6 +203,7 @@ mod tests {
         for (line, variable, is_added) in [
             ("cli ls /".to_owned(), &in_image as Variable<'_>, true),
             (format!("preflight {conf}/zoo.cfg"), &in_image, true),
+            (format!("preflight --config={conf}/zoo.cfg"), &in_image, true),
             ("preflight other.cfg".to_owned(), &in_image, false),
             (format!("cli {JAAS_OPTION}own ls /"), &in_image, false),
             ("cli ls /".to_owned(), &|_| None, false),

@@ -78,6 +78,11 @@ fn main() -> ExitCode {
     {
         arguments.swap(0, 1);
     }
+    if let Some(advice) = commands::service_advice(&arguments) {
+        eprintln!("oxkeeper: {advice}");
+        return ExitCode::from(EXIT_INVALID_INVOCATION);
+    }
+
     container::add_auth_options(&mut arguments);
     if let Some(code) = commands::run(&arguments) {
         return code;

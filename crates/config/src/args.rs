@@ -14,11 +14,14 @@ use super::table::{self, Status};
 use super::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, Notice, rows};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
-pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [zoo.cfg]
+pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [[--config] zoo.cfg]
        oxkeeper [server] [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]
        oxkeeper --version | --help
 Without arguments, runs a standalone server on port 2181 with its data in ./data.
 -D flags are also read from SERVER_JVMFLAGS and JVMFLAGS; the command line takes precedence.";
+
+/// The start of `--config=FILE`.
+pub const CONFIG_PREFIX: &str = "--config=";
 
 /// Files beside zoo.cfg that all scripts read.
 pub const SCRIPT_ENV_FILES: &[&str] = &["zookeeper-env.sh", "java.env"];
@@ -303,15 +306,16 @@ impl std::fmt::Debug for Definition {
 /// Reads the arguments, without the binary's name, and the environment.
 ///
 /// # Errors
-/// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an
-/// empty command line, which starts a server with defaults here. Exit code 1 if an argument file
-/// cannot be read.
+/// Exit code 2 for an unknown option, two configurations or more than four words, as in Java. Java
+/// also refuses an empty command line, which starts a server with defaults here. Exit code 1 if an
+/// argument file cannot be read.
 pub fn parse(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, Failure> {
     let mut request = Request::from_environment(variable);
     let mut words = Vec::new();
+    let mut files = Vec::new();
     let mut arguments =
         jvm::expand_argument_files(arguments.into_iter().collect()).map_err(|error| Failure {
             exit_code: EXIT_UNEXPECTED_ERROR,
@@ -335,6 +339,10 @@ pub fn parse(
             return Ok(invocation);
         }
         match argument.as_str() {
+            "--config" => files.push(arguments.next().unwrap_or_default()),
+            flag if flag.starts_with(CONFIG_PREFIX) => {
+                files.push(flag[CONFIG_PREFIX.len()..].to_owned());
+            }
             flag if jvm::takes_value(flag) => drop(arguments.next()),
             flag if is_jvm_flag(flag) || is_unexpanded_variable(flag) => {
                 request.add_jvm_flags(&[argument], COMMAND_LINE);
@@ -349,13 +357,24 @@ pub fn parse(
     if words.first().is_some_and(|word| word == "server") {
         words.remove(0);
     }
-    request.source = match words.len() {
-        0 => Source::Defaults,
-        1 => Source::File(words.remove(0).into()),
-        2..=4 => Source::Positional(words),
-        count => return Err(usage_error(&format!("too many arguments ({count})"))),
-    };
+    request.source = source(&files, words)?;
     Ok(Invocation::Serve(request))
+}
+
+/// Returns the configuration that the values of `--config` or the other arguments name.
+fn source(files: &[String], mut words: Vec<String>) -> Result<Source, ConfigError> {
+    match (files, words.len()) {
+        ([], 0) => Ok(Source::Defaults),
+        ([], 1) => Ok(Source::File(words.remove(0).into())),
+        ([], 2..=4) => Ok(Source::Positional(words)),
+        ([], count) => Err(usage_error(&format!("too many arguments ({count})"))),
+        ([file], _) if file.is_empty() => Err(usage_error("--config needs a file")),
+        ([file], 0) => Ok(Source::File(file.into())),
+        ([_], _) => Err(usage_error(
+            "--config cannot be used with another zoo.cfg, a port or a command; give only one",
+        )),
+        _ => Err(usage_error("--config cannot be used more than once")),
+    }
 }
 
 fn help_or_version(flag: &str) -> Option<Invocation> {

@@ -12,7 +12,7 @@ use crate::server::{self, ScratchDirectory, ServerKind};
 use crate::shapes::{self, SHAPES};
 use crate::slow_disk;
 use crate::source::{self, Creates, RequestSource};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and
   --render              writes the pages from samples.tsv, without measuring
 oxkeeper-bench builds [part...] --against BINARY   runs the parts of release on this build and another, and prints the figures
   --results DIR         (default target/bench/builds)       --quick     a short trial
-oxkeeper-bench load --address A:P [options]      run one load on any server
+oxkeeper-bench load --address A:P [options]      run one load on any server; -server is the same as --address
   --op get|exists|set|create|mixed|multi|children   --path PARENT (default /bench, gets 1000 children if missing)
   --sessions N          --outstanding N      --rate PER_SECOND (open loop)      --seconds S      --bytes N
   --trust PEM           speaks TLS, and trusts these certificates; --key PEM shows one of our own
@@ -149,6 +149,11 @@ impl Options {
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {
             match argument.strip_prefix("--") {
+                // The spelling of `oxkeeper cli` and `oxkeeper bench`.
+                _ if argument == "-server" || argument == "--server" => {
+                    let value = rest.next().ok_or(format!("{argument} needs a value"))?;
+                    options.values.push(("address".to_string(), value.clone()));
+                }
                 None => options.positionals.push(argument.clone()),
                 Some(name) if FLAGS.contains(&name) => {
                     options.values.push((name.to_string(), String::new()))
@@ -185,7 +190,11 @@ impl Options {
 
     fn endpoint(&self) -> Result<Endpoint, String> {
         let text = self.text("address").ok_or("--address is missing")?;
-        let address = text.parse().map_err(|_| format!("--address {text}: not <ip>:<port>"))?;
+
+        // The pool spreads its connections over IPv4 source addresses.
+        let found = text.to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+        let address = found.ok_or(format!("--address {text}: not a known <host>:<port>"))?;
+
         let context = self
             .text("trust")
             .map(|trusted| client_context(Path::new(trusted), self.text("key").map(Path::new)));
@@ -395,6 +404,15 @@ fn run_echo(options: &Options) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn server_is_another_name_for_address() {
+        for option in ["--address", "-server", "--server"] {
+            let options = Options::parse(&[option, "127.0.0.1:7"].map(String::from)).unwrap();
+            assert_eq!(options.endpoint().unwrap().address.port(), 7);
+            assert!(Options::parse(&[option.to_string()]).is_err());
+        }
+    }
 
     #[test]
     fn options_are_parsed_in_any_order() {

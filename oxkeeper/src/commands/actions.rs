@@ -6,12 +6,14 @@ use crate::calendar::LocalZone;
 use crate::locate::directories_of;
 use crate::{bench, java, locate, manual, output, point_in_time, preflight};
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::address::Address;
 use oxkeeper_cli::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, initialize, snapshot};
+use oxkeeper_driver::Security;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
@@ -31,6 +33,20 @@ pub(super) fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a Path> 
     matches.get_one::<PathBuf>(name).map(PathBuf::as_path)
 }
 
+/// Returns the zoo.cfg of a subcommand that takes it as an argument or with `--config`.
+fn config_file(matches: &ArgMatches) -> &Path {
+    path(matches, "config").or_else(|| path(matches, "file")).expect("one of them is required")
+}
+
+/// Returns the values of `--server` and of the positional argument, or else the default.
+fn servers(matches: &ArgMatches) -> Vec<String> {
+    let mut servers = texts(matches, "server-option");
+    if servers.is_empty() || matches.value_source("server") == Some(ValueSource::CommandLine) {
+        servers.extend(texts(matches, "server"));
+    }
+    servers
+}
+
 fn timeout(matches: &ArgMatches) -> Duration {
     Duration::from_millis(*matches.get_one::<u64>("timeout").expect("it has a default"))
 }
@@ -48,7 +64,7 @@ pub(super) fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
 pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
     let number = |name| *matches.get_one::<u32>(name).expect("it has a default") as usize;
     bench::run(&bench::Workload {
-        servers: text(matches, "servers").expect("it has a default").to_owned(),
+        servers: servers(matches).join(","),
         sessions: number("sessions"),
         outstanding: number("outstanding"),
         duration: Duration::from_secs(number("seconds") as u64),
@@ -60,7 +76,7 @@ pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
     let run =
         if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
-    run(&texts(matches, "server"), timeout(matches), matches.get_flag("json"))
+    run(&servers(matches), timeout(matches), matches.get_flag("json"))
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -86,7 +102,10 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
-    let server = Address::parse(text(matches, "server").expect("it has a default"))?;
+    let server = match crate::status::listed_servers(&servers(matches))[..] {
+        [server] => Address::parse(server)?,
+        _ => return Err(Failure::usage("4lw takes one server, not a list")),
+    };
     let command = text(matches, "word").expect("required");
     if command.len() != 4 {
         return Err(Failure::usage(format!("{command} is not a four-letter command")));
@@ -107,10 +126,27 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
             "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));
     }
-    if response.is_empty() {
+    if !response.is_empty() {
+        return Ok(0);
+    }
+
+    // Without TLS, `send_command` has checked this.
+    let security = Security::of_process();
+    if security.has_tls()
+        && !query::has_nothing_to_list(&security, &server, command, timeout(matches))
+    {
         return Err(Failure::unexpected(format!(
             "The server closed the connection without a response: unknown command {command}"
         )));
+    }
+
+    // Standard output stays empty, for scripts that compare the digests of servers.
+    if command == "hash" {
+        let _ = writeln!(
+            output::stderr(),
+            "The server has recorded no digest yet: with digest.enabled, it records one every 128 \
+             transactions"
+        );
     }
     Ok(0)
 }
@@ -228,12 +264,12 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
-    let config = match path(matches, "configfile") {
+    let config = match path(matches, "config") {
         Some(config) => config.to_owned(),
         // ZooKeeper's scripts set this variable.
         None => match std::env::var_os("ZOOCFG").filter(|file| !file.is_empty()) {
             Some(config) => config.into(),
-            None => return Err(Failure::usage("No configuration file: use --configfile=zoo.cfg")),
+            None => return Err(Failure::usage("No configuration file: use --config zoo.cfg")),
         },
     };
 
@@ -269,15 +305,11 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn locate(matches: &ArgMatches) -> Result<u8, Failure> {
-    locate::run(path(matches, "config").expect("required"))
+    locate::run(config_file(matches))
 }
 
 pub(super) fn preflight(matches: &ArgMatches) -> Result<u8, Failure> {
-    preflight::run(
-        Path::new(text(matches, "config").expect("required")),
-        &texts(matches, "define"),
-        !matches.get_flag("offline"),
-    )
+    preflight::run(config_file(matches), &texts(matches, "define"), !matches.get_flag("offline"))
 }
 
 pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {

@@ -46,12 +46,35 @@ fn timeout() -> Arg {
         .default_value("5000")
 }
 
+/// The option that names servers as `oxkeeper cli` does, instead of the positional `server`.
+fn server_option() -> Arg {
+    Arg::new("server-option")
+        .long("server")
+        .value_name("HOST:PORT")
+        .help("The same as the argument HOST:PORT; also written -server")
+}
+
+/// Adds a required zoo.cfg, which is either positional (`file`) or follows `--config`.
+fn with_config(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("file")
+                .value_name("ZOO.CFG")
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(clap::ValueHint::FilePath)
+                .help("The server's configuration"),
+        )
+        .arg(path_option("config", "ZOO.CFG", "The same as the argument ZOO.CFG"))
+        .group(clap::ArgGroup::new("configuration").args(["file", "config"]).required(true))
+}
+
 pub(super) fn server(command: Command) -> Command {
     command
         .override_usage(
-            "oxkeeper server [-Dkey=value ...] [zoo.cfg]\n       oxkeeper server [-Dkey=value \
-             ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+            "oxkeeper server [-Dkey=value ...] [[--config] zoo.cfg]\n       oxkeeper server \
+             [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
         )
+        .arg(path_option("config", "ZOO.CFG", "The same as the argument zoo.cfg"))
         .arg(
             Arg::new("arguments")
                 .num_args(0..)
@@ -77,11 +100,12 @@ pub(super) fn bench(command: Command) -> Command {
     };
     command
         .arg(
-            Arg::new("servers")
+            Arg::new("server")
                 .value_name("HOST:PORT[,HOST:PORT...][/PATH]")
                 .default_value("localhost:2181")
                 .help("Connection string; test znodes are created under PATH, which must exist"),
         )
+        .arg(server_option().conflicts_with("server"))
         .arg(number("seconds", "5", "Duration of the test of each request type"))
         .arg(number("sessions", "16", "Number of sessions"))
         .arg(number("outstanding", "1", "Requests in flight on each session"))
@@ -105,11 +129,14 @@ pub(super) fn status(command: Command) -> Command {
                 .default_value("localhost:2181")
                 .help("Servers to query, or a connection string"),
         )
+        .arg(server_option().action(ArgAction::Append))
         .arg(switch("cluster", "Also query all other members of the ensemble"))
         .arg(switch("json", "Print one JSON object instead of text"))
         .arg(timeout())
         .after_help(format!(
-            "Problems that Oxkeeper servers report are listed below the table, with their \
+            "LAG is the number of transactions that a server has not acknowledged to the leader, \
+             LATENCY_MS is min/avg/max, and `-` means unknown. Below the table are the number of \
+             voters that may still fail, and the problems that Oxkeeper servers report, with their \
              duration and remedy. The exit code is 1 if any server is not serving reads and \
              writes, or on a split brain: one server lists another as a member, but that one has \
              a different leader or runs standalone.\n\n{}",
@@ -131,6 +158,7 @@ pub(super) fn four_letter_command(command: Command) -> Command {
                 .default_value("localhost:2181")
                 .help("The server"),
         )
+        .arg(server_option().conflicts_with("server"))
         .arg(timeout())
         .after_help(format!(
             "The exit code is 1 if the server is unreachable, or if the command is unknown or not \
@@ -448,7 +476,10 @@ pub(super) fn cleanup(command: Command) -> Command {
 
 pub(super) fn initialize(command: Command) -> Command {
     command
-        .arg(path_option("configfile", "ZOO.CFG", "The server's configuration (default: $ZOOCFG)"))
+        .arg(
+            path_option("config", "ZOO.CFG", "The server's configuration (default: $ZOOCFG)")
+                .visible_alias("configfile"),
+        )
         .arg(option("myid", "N", "The server id, 0 to 255"))
         .arg(switch("force", "Delete existing data"))
 }
@@ -474,33 +505,18 @@ pub(super) fn reload(command: Command) -> Command {
 }
 
 pub(super) fn locate(command: Command) -> Command {
-    command
-        .arg(
-            Arg::new("config")
-                .value_name("ZOO.CFG")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .value_hint(clap::ValueHint::FilePath)
-                .help("The server's configuration"),
-        )
-        .after_help(
-            "Parses the file as the server does, and changes nothing. The output is for `eval` in \
+    with_config(command).after_help(
+        "Parses the file as the server does, and changes nothing. The output is for `eval` in \
              a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and isSSL, and \
              for zkServer.sh also formerPidDir and clientPortReport. Unset values are empty. The \
              exit code is 2 if the file cannot be read or has no dataDir.",
-        )
+    )
 }
 
 pub(super) fn preflight(command: Command) -> Command {
-    command
-        .arg(
-            Arg::new("config")
-                .value_name("ZOO.CFG")
-                .required(true)
-                .value_hint(clap::ValueHint::FilePath)
-                .help("The server's configuration"),
-        )
+    with_config(command)
         .arg(define("Server property"))
+        .arg(switch("members", "Also query the ensemble (default)").conflicts_with("offline"))
         .arg(switch("offline", "Check local files only, and contact no other server"))
         .after_help(
             "Changes nothing. If zoo.cfg lists an ensemble, its members are queried for their \

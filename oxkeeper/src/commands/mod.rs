@@ -186,7 +186,9 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
 /// that are left for clap.
 fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<String>, Failure> {
     match name {
-        "status" | "4lw" => security::extract_client_properties(name, arguments),
+        "status" | "4lw" | "bench" => {
+            security::extract_client_properties(name, arguments).map(with_long_server_option)
+        }
         // Its `-D` flags are also properties of the server that it checks.
         "preflight" => {
             let rest = security::extract_client_properties(name, arguments)?;
@@ -194,6 +196,16 @@ fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<Strin
         }
         _ => Ok(arguments.to_vec()),
     }
+}
+
+/// Turns `-server`, as `zkCli.sh` spells it, into `--server`. To clap it is six short options.
+fn with_long_server_option(mut arguments: Vec<String>) -> Vec<String> {
+    for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
+        if argument == "-server" || argument.starts_with("-server=") {
+            argument.insert(0, '-');
+        }
+    }
+    arguments
 }
 
 /// Parses the arguments of a subcommand, and runs it if they are valid.
@@ -207,6 +219,32 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
             ExitCode::from(if error.use_stderr() { EXIT_INVALID_INVOCATION } else { 0 })
         }
     }
+}
+
+/// Returns how to start or stop a server, if the arguments are a command of `zkServer.sh` such as
+/// `start`. A configuration file of that name takes precedence.
+pub(crate) fn service_advice(arguments: &[String]) -> Option<String> {
+    let command = arguments.iter().find(|it| !it.starts_with("-D") && *it != "server")?;
+    let advice = match command.as_str() {
+        "start" | "start-foreground" => {
+            "To start a server, run one of:\n  \
+             oxkeeper server --config zoo.cfg   in the foreground\n  \
+             zkServer.sh start                  in the background\n  \
+             systemctl start oxkeeper           as the service of the package"
+        }
+        "stop" => {
+            "To stop a server, send it SIGTERM, or run `zkServer.sh stop` or `systemctl stop \
+             oxkeeper`."
+        }
+        "restart" => {
+            "To restart a server, run `zkServer.sh restart` or `systemctl restart oxkeeper`. To \
+             keep its clients connected, see `oxkeeper help reload`."
+        }
+        _ => return None,
+    };
+
+    let is_file = std::fs::metadata(command).is_ok_and(|file| !file.is_dir());
+    (!is_file).then(|| format!("{command} is neither a command nor a file. {advice}"))
 }
 
 /// Returns the arguments that were probably meant, if the first one is neither a subcommand nor a
@@ -264,8 +302,9 @@ fn root_command() -> Command {
         .version(version::OXKEEPER)
         .about("A drop-in replacement for Apache ZooKeeper: server and command-line tools")
         .override_usage(
-            "oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [zoo.cfg]\n       \
-             oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+            "oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [[--config] \
+             zoo.cfg]\n       oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] \
+             [maxClientCnxns]",
         )
         .after_help(
             "Without a command, oxkeeper runs a server. Without any argument, that is a \
@@ -292,7 +331,7 @@ fn bench(arguments: &[String]) -> ExitCode {
         return to_exit_code(Err(crate::bench::exec_load(arguments)));
     }
 
-    match security::extract_client_properties("bench", arguments) {
+    match apply_client_properties("bench", arguments) {
         Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::bench),
         Err(failure) => to_exit_code(Err(failure)),
     }

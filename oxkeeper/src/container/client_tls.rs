@@ -65,6 +65,7 @@ pub(super) fn options(
         {
             (&*local, vec![local.clone()])
         }
+        ("status" | "4lw", Some(server)) if server.contains(&port) => (server, vec![]),
         ("status" | "4lw", _) => {
             (&**rest.iter().find(|argument| argument.ends_with(&port))?, vec![])
         }
@@ -83,11 +84,11 @@ pub(super) fn options(
     Some(options)
 }
 
-/// Returns the value of `-server`, `--server` or `--server=`.
+/// Returns the value of `-server` or `--server`, which may follow after `=`.
 fn cli_server(arguments: &[String]) -> Option<&str> {
     arguments.iter().enumerate().find_map(|(index, argument)| match argument.as_str() {
         "-server" | "--server" => arguments.get(index + 1).map(String::as_str),
-        _ => argument.strip_prefix("--server="),
+        _ => argument.strip_prefix("--server=").or_else(|| argument.strip_prefix("-server=")),
     })
 }
 
@@ -106,6 +107,8 @@ mod tests {
             ("", "preflight zoo.cfg", Some(local.clone())),
             ("", "status --json", Some(format!("localhost:3181 {local}"))),
             ("", "status", Some(format!("localhost:3181 {local}"))),
+            ("", "status -server localhost:3181", Some(local.clone())),
+            ("", "4lw srvr --server=localhost:3181", Some(local.clone())),
             ("", "cli -server other:2181 set /a b:3181", None),
             ("", "cli -Dzookeeper.client.secure=true ls /", None),
             ("clientPort=2181", "cli ls /", None),

@@ -2,7 +2,7 @@
 
 use super::hbase_site;
 use oxkeeper_config::PartialConfig;
-use oxkeeper_config::args::{SERVER_CLASSES, split_flags};
+use oxkeeper_config::args::{CONFIG_PREFIX, SERVER_CLASSES, split_flags};
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_java_text::{jvm, os_error_text};
 use oxkeeper_kernel::process::Process;
@@ -114,7 +114,7 @@ impl RunningServer {
             is_identified: false,
         };
 
-        let (flags, mut operands) = split_operands(server.expand(arguments));
+        let (flags, mut operands) = split_operands(&server.expand(arguments));
         let first = operands.first()?.clone();
         if first == "server" || SERVER_CLASSES.contains(&first.as_str()) {
             operands.remove(0);
@@ -242,9 +242,14 @@ impl RunningServer {
 }
 
 /// Separates the flags, with their values, from the main class and its arguments.
-fn split_operands(arguments: Vec<String>) -> (Vec<String>, Vec<String>) {
+fn split_operands(arguments: &[String]) -> (Vec<String>, Vec<String>) {
+    // The value of `--config` is an operand, whether a space or `=` precedes it.
+    let arguments = arguments
+        .iter()
+        .map(|argument| argument.strip_prefix(CONFIG_PREFIX).unwrap_or(argument).to_owned());
+
     let mut is_value = false;
-    arguments.into_iter().partition(|argument| {
+    arguments.partition(|argument| {
         std::mem::replace(&mut is_value, jvm::takes_value(argument))
             || argument.starts_with(['-', '@'])
     })

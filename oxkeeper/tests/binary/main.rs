@@ -2,6 +2,7 @@
 
 mod admin_authorization;
 mod certs;
+mod command_line;
 mod diagnostics;
 mod edited_members;
 mod ensemble;
@@ -12,3 +13,4 @@ mod network_backup;
 mod running_server;
 mod shell;
 mod smoke;
+mod status;

@@ -1,0 +1,115 @@
+//! The subcommands accept the same options, and explain what they do not accept.
+
+use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server, serves};
+use oxkeeper_testkit::wait_until;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
+
+fn command(directory: &Path, line: &str) -> Command {
+    let mut command = Command::new(BINARY);
+    command.args(line.split(' ')).current_dir(directory).env_clear();
+    command
+}
+
+/// Checks the exit code, and that standard output or standard error contains a text.
+#[track_caller]
+fn expect(directory: &Path, line: &str, code: i32, part: &str) {
+    let output = command(directory, line).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.code() == Some(code) && text.contains(part), "{line}: {text}");
+}
+
+#[test]
+fn tools_take_their_configuration_in_every_form() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    Server::prepare(directory, LOOPBACK_ONLY).unwrap();
+
+    for (line, code, part) in [
+        ("initialize --config zoo.cfg --force --myid 1", 0, ""),
+        ("initialize --configfile=zoo.cfg --force --myid 1", 0, ""),
+        ("locate zoo.cfg", 0, "dataDir="),
+        ("locate --config zoo.cfg", 0, "dataDir="),
+        ("locate --config zoo.cfg zoo.cfg", 2, "cannot be used with"),
+        ("locate", 2, "--config"),
+        ("preflight --config=zoo.cfg --offline", 0, "zoo.cfg can be read"),
+        ("preflight --members zoo.cfg", 0, "zoo.cfg can be read"),
+        ("preflight --members --offline zoo.cfg", 2, "cannot be used with"),
+        ("preflight zoo.cfg --config zoo.cfg", 2, "cannot be used with"),
+        ("--preflight --config zoo.cfg", 0, "zoo.cfg can be read"),
+        ("server --config", 2, "--config needs a file"),
+        ("--config=", 2, "--config needs a file"),
+        ("--config missing.cfg", 2, "missing.cfg"),
+        ("--config missing.cfg other.cfg", 2, "cannot be used with"),
+        ("--config missing.cfg --config other.cfg", 2, "more than once"),
+    ] {
+        expect(directory, line, code, part);
+    }
+}
+
+#[test]
+fn server_starts_with_config_and_with_a_file_named_start() {
+    for line in ["--config zoo.cfg", "server --config=zoo.cfg", "start"] {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        let mut server = Server::prepare(directory, LOOPBACK_ONLY).unwrap();
+        fs::copy(server.config_path(), directory.join("start")).unwrap();
+
+        server.spawn(&mut command(directory, line)).unwrap();
+        wait_until(line, || {
+            server.process().unwrap().check_running().unwrap();
+            serves(server.address)
+        });
+
+        // `preflight` finds the process by its command line.
+        if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+            let process = format!("(process {})", server.pid().unwrap());
+            expect(directory, "preflight --config zoo.cfg", 0, &process);
+        }
+    }
+}
+
+#[test]
+fn commands_of_zkserver_say_how_to_start_and_stop_a_server() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("start")).unwrap();
+
+    for (line, part) in [
+        ("start", "oxkeeper server --config zoo.cfg"),
+        ("start --config zoo.cfg", "zkServer.sh start"),
+        ("server start", "zkServer.sh start"),
+        ("start-foreground zoo.cfg", "zkServer.sh start"),
+        ("stop", "zkServer.sh stop"),
+        ("restart", "zkServer.sh restart"),
+    ] {
+        expect(directory.path(), line, 2, part);
+    }
+}
+
+#[test]
+fn status_4lw_and_bench_accept_the_server_option() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let settings = format!("{LOOPBACK_ONLY}\n4lw.commands.whitelist=hash");
+    let server = Server::start(BINARY, directory, &settings).unwrap();
+
+    for (line, code, part) in [
+        ("status -server HOST", 0, "HOST  standalone"),
+        ("status --server=HOST/chroot --json", 0, "\"server\":\"HOST\""),
+        ("status -server HOST 127.0.0.1:x", 2, "Invalid address 127.0.0.1:x"),
+        ("status -server", 2, "a value is required"),
+        ("4lw -server HOST srvr", 0, "Mode: standalone"),
+        ("4lw srvr -server=HOST", 0, "Mode: standalone"),
+        ("4lw srvr HOST -server HOST", 2, "cannot be used with"),
+        ("4lw srvr -server HOST,HOST", 2, "one server"),
+        ("4lw hash -server HOST", 0, "no digest yet"),
+        ("bench -server HOST/missing", 1, "NoNode"),
+        ("bench -server HOST HOST", 2, "cannot be used with"),
+    ] {
+        let [line, part] = [line, part].map(|it| it.replace("HOST", &server.address.to_string()));
+        expect(directory, &line, code, &part);
+    }
+}
