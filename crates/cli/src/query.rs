@@ -50,8 +50,8 @@ pub fn send_command_with(
                 && !has_nothing_to_list(security, server, command, timeout) =>
         {
             format!(
-                "{server}: connection closed without a response. Either the server does not know the \
-             command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
+                "{server}: connection closed without a response. Either the server does not know \
+                 the command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
                 if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
             )
         }
