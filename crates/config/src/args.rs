@@ -362,7 +362,7 @@ pub fn parse(
 }
 
 /// Returns the configuration that the values of `--config` or the other arguments name.
-fn source(files: &[String], mut words: Vec<String>) -> Result<Source, ConfigError> {
+fn source(files: &[String], mut words: Vec<String>) -> Result<Source, Failure> {
     match (files, words.len()) {
         ([], 0) => Ok(Source::Defaults),
         ([], 1) => Ok(Source::File(words.remove(0).into())),
