@@ -1,5 +1,9 @@
 //! Parses the server's command line and JVM flag variables into an action, a configuration source
 //! and `-D` properties. [`super::load`] then validates the values.
+//!
+//! A definition is one `-Dkey=value` flag. An environment file is a file beside zoo.cfg, such as
+//! `java.env`, in which ZooKeeper's scripts find variables with JVM flags. The server does not
+//! apply these files; it only reports the settings in them that it has not received.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -56,7 +60,7 @@ pub enum Invocation {
 pub struct Request {
     /// Where the configuration comes from.
     pub source: Source,
-    /// `-D` properties. The last of equal keys counts.
+    /// `-D` properties. If a key occurs several times, its last definition wins.
     pub definitions: Vec<Definition>,
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
@@ -145,8 +149,11 @@ impl Request {
         }
     }
 
+    /// Adds a definition, keeping the list in the order of precedence.
     fn add(&mut self, definition: Definition) {
         self.definitions.push(definition);
+        // The sort is stable, so it only moves the definitions of `_JAVA_OPTIONS` to the end, where
+        // they override all others.
         self.definitions.sort_by_key(|it| it.origin == OVERRIDING_VARIABLE);
     }
 
@@ -171,9 +178,9 @@ impl Request {
         found
     }
 
-    /// Returns a warning for each of these files beside zoo.cfg that defines a property which this
-    /// request lacks. The scripts read them; a server that is started without the scripts would run
-    /// without, for instance, its larger jute.maxbuffer.
+    /// Returns a warning for each of these environment files that defines a property which this
+    /// request lacks. Only the scripts read the files, so a server that is started without the
+    /// scripts would miss a setting such as a larger `jute.maxbuffer`.
     #[must_use]
     pub fn unapplied_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
@@ -241,20 +248,23 @@ impl Request {
         keys
     }
 
-    /// Returns the value of `-Dzookeeper.root.logger`. The log starts before the rest is read.
+    /// Returns the value of `-Dzookeeper.root.logger`. It is needed early, because logging starts
+    /// before the rest of the configuration is read.
     #[must_use]
     pub fn root_logger(&self) -> Option<&str> {
         self.definition(&format!("zookeeper.{}", rows::ROOT_LOGGER.name))
     }
 
-    /// Returns the value of one of the options `-Djava.security.krb5.*`. They become an environment
-    /// variable, which only a process with one thread may set.
+    /// Returns the value of one of the options `-Djava.security.krb5.*`, or `None` for any other
+    /// name. These options are needed early: they are passed on in an environment variable, and a
+    /// process may safely set one only before it starts a second thread.
     #[must_use]
     pub fn kerberos_property(&self, name: &str) -> Option<&str> {
         let names = [rows::KRB5_CONF.name, rows::KRB5_REALM.name, rows::KRB5_KDC.name];
         self.definition(name).filter(|_| names.contains(&name))
     }
 
+    /// Returns the value of the last definition of `key`.
     fn definition(&self, key: &str) -> Option<&str> {
         self.definitions
             .iter()
@@ -267,7 +277,7 @@ impl Request {
 /// Where the configuration comes from.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub enum Source {
-    /// None: defaults.
+    /// No configuration was given, so the defaults apply.
     #[default]
     Defaults,
     /// A zoo.cfg.
@@ -288,8 +298,9 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Whether it may be meant for another program, since every JVM reads its variable. A JAAS file
-    /// can refer to such a property, but it causes no warning or error.
+    /// Whether the definition may be meant for another program: it comes from a variable that every
+    /// JVM reads, and this server does not use its key. A JAAS file can refer to such a property,
+    /// but the property causes no warning or error.
     pub(crate) fn is_foreign(&self) -> bool {
         jvm::VARIABLES.contains(&self.origin) && !has_effect(&self.key)
     }
@@ -322,7 +333,8 @@ pub fn parse(
             message: error.to_string(),
         })?;
 
-    // Scripts call this binary in place of `java`, with any flag that a JVM accepts.
+    // Scripts call this binary in place of `java`, so any JVM flag is accepted before the main
+    // class.
     if let Some(at) = jvm::main_class_index(&arguments)
         && SERVER_CLASSES.contains(&arguments[at].as_str())
     {
@@ -393,14 +405,15 @@ pub(super) fn usage_error(reason: &str) -> Failure {
     }
 }
 
+/// Parses `-Dkey=value` or `-Dkey`. Returns `None` for any other argument.
 fn definition(word: &str, origin: &'static str) -> Option<Definition> {
     let pair = word.strip_prefix("-D").filter(|pair| !pair.is_empty() && !pair.starts_with('='))?;
     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
     Some(Definition { key: key.to_owned(), value: value.to_owned(), origin })
 }
 
-/// Returns the keys of the `-Dkey=...` flags in a script of variables, each once. Values may be
-/// secrets. Properties for clients are left out.
+/// Returns the keys of the `-Dkey=...` flags in an environment file, each once. The values are not
+/// returned, since they may be secrets. Lines that set `CLIENT_JVMFLAGS` are skipped.
 fn defined_keys(script: &str) -> Vec<&str> {
     let mut keys = Vec::new();
     for line in script.lines().map(str::trim_start) {
@@ -473,8 +486,9 @@ pub fn split_flags(name: &str, text: &str) -> Vec<String> {
     if jvm::VARIABLES.contains(&name) { jvm::split_variable(text) } else { split_words(text) }
 }
 
-/// Splits a text as a shell does: at blanks, with `'...'`, `"..."` and backslashes. The end of the
-/// text closes an open quote. A backslash before a letter stays, as regular expressions need it.
+/// Splits a text as a shell does: at whitespace, with `'...'`, `"..."` and backslashes. The end of
+/// the text closes an open quote. Unlike in a shell, a backslash before a letter is kept, because
+/// regular expressions need it.
 pub(super) fn split_words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
