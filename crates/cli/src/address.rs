@@ -71,7 +71,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// Splits an address into its host and, if it has one, its port.
+/// Splits an address into its host and, if it has one, its port. Returns `None` if the text is
+/// empty or its brackets are malformed.
 fn split(text: &str) -> Option<(&str, Option<&str>)> {
     if let Some(bracketed) = text.strip_prefix('[') {
         return match bracketed.split_once(']')? {

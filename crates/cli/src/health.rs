@@ -9,13 +9,13 @@ use std::time::Duration;
 /// A server's response to `hlth`, without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// Whether nothing is wrong.
+    /// Whether the server's overall verdict is `well`.
     pub is_healthy: bool,
     /// Whether clients can read and write.
     pub is_read_write: bool,
     /// The state in one line.
     pub summary: String,
-    /// What is wrong, the worst first.
+    /// The failed health checks, the most severe first.
     pub findings: Vec<Finding>,
     /// The TLS and authentication settings of the ports, in one line. Empty if not reported.
     pub ports: String,
@@ -37,7 +37,8 @@ pub struct Finding {
 }
 
 impl Health {
-    /// Returns `None` if the server does not know the command, or does not allow it.
+    /// Parses the response to `hlth`. Returns `None` if the server does not know the command, or
+    /// does not allow it.
     #[must_use]
     pub fn read(answer: &str) -> Option<Self> {
         let response = api::Health::read(answer)?;
@@ -70,8 +71,9 @@ fn printable(text: &str) -> String {
     text.replace(is_unsafe, "")
 }
 
-/// Returns a line for each finding, with the servers that report it: what is wrong, for how long,
-/// what to do, and the check's ID. Servers that say the same of their ensemble are quoted once.
+/// Formats findings, each given with the name of the server that reports it. A line has the
+/// problem, its duration, the servers, the remedy and the check's ID. Findings with the same `what`
+/// share one line, which is returned with the first of these findings.
 pub fn lines<'a>(
     reported: impl Iterator<Item = (&'a str, &'a Finding)>,
 ) -> Vec<(&'a Finding, String)> {
@@ -91,8 +93,9 @@ pub fn lines<'a>(
     quoted.into_iter().map(line).collect()
 }
 
-/// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds, whose average is written as by
-/// Java: `0/1.0E-4/12` becomes `0/0.0/12`. Anything but a number is unchanged.
+/// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds. The server writes the average as
+/// Java writes a `double`, possibly with an exponent: `0/1.0E-4/12` becomes `0/0.0/12`. A field
+/// that is not a number is left unchanged.
 #[must_use]
 pub fn latencies(min_avg_max: &str) -> String {
     let format_ms = |number: &str| match number.parse::<f64>() {

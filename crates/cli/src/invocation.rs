@@ -45,7 +45,7 @@ pub(crate) struct Invocation {
     pub wants_help: bool,
     /// The command and its arguments; empty for a shell.
     pub command: Vec<String>,
-    /// Message for an option without its value, which ends the options.
+    /// The error message if an option lacks its value. Parsing stops at that option.
     pub usage_error: Option<String>,
     /// The other options before the command.
     unknown_options: Vec<String>,
@@ -113,8 +113,8 @@ impl Invocation {
         invocation
     }
 
-    /// Adds the `-D` options in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where scripts have them. Those of
-    /// the command line take precedence, and other flags are ignored.
+    /// Adds the `-D` options in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where scripts for zkCli set them.
+    /// Options on the command line take precedence. Other JVM flags are ignored.
     #[must_use]
     pub(crate) fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         self.properties = self.properties.after(Properties::of_environment(variable));
@@ -179,8 +179,8 @@ impl Invocation {
     }
 }
 
-/// Turns `--server` and `--server=value`, which people know from other programs, into Java's
-/// `-server` with or without its value.
+/// Turns `--server` and `--server=value` into zkCli's `-server`, and likewise for the other long
+/// options. Returns the option and the value after `=`, if any. Other tokens are unchanged.
 fn with_one_hyphen(token: String) -> (String, Option<String>) {
     let Some(long) = token.strip_prefix("--") else { return (token, None) };
     let (name, value) =

@@ -70,8 +70,10 @@ pub fn send_command_with(
     Err(Failure::unexpected(reason))
 }
 
-/// Returns whether an empty response is an empty list. It looks the same as a TLS port, a dropped
-/// connection or an unknown command, so `srvr` must show a server that knows the command.
+/// Returns whether an empty response to `command` is a valid, empty list. Only `hash` and `busy`
+/// can have one. A TLS port, a dropped connection and an unknown command also give an empty
+/// response, so this function sends `srvr` to confirm that the server responds and that its version
+/// knows the command.
 pub fn has_nothing_to_list(
     security: &Security,
     server: &Address,
@@ -101,7 +103,7 @@ pub(crate) fn four_letter(server: &Address, command: &str) -> io::Result<String>
     ask_host(&Security::of_process(), &server.host, server.port, command, TIMEOUT)
 }
 
-/// Sends a request, and returns what comes until the server closes the connection.
+/// Sends a request, and reads the response until the server closes the connection.
 fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<String> {
     let mut connection = Connection::open_host(security, &server.host, server.port, TIMEOUT)?;
     connection.write_all(request.as_bytes())?;
@@ -117,17 +119,19 @@ pub(crate) struct AdminPort {
     pub security: Security,
 }
 
+/// A client for the AdminServer of one server.
 pub(crate) struct AdminServer {
     address: Address,
     security: Security,
 }
 
 impl AdminServer {
-    /// Finds the AdminServer of a server. Several servers on one machine have one
-    /// each, so the client port in its configuration must be that of the server.
+    /// Finds the AdminServer of a server, trying HTTP first and then HTTPS. Several servers may
+    /// share a machine, so the AdminServer on `admin.port` is accepted only if it reports the
+    /// client port of `server`.
     ///
     /// # Errors
-    /// Nothing answers on its port, or the AdminServer of another server.
+    /// The port does not respond, or it belongs to the AdminServer of another server.
     pub(crate) fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
         let address = Address::new(&server.host, admin.port);
         let mut found = Self { address, security: Security::default() };
@@ -161,7 +165,7 @@ impl AdminServer {
         self.json(&format!("/commands/{name}"))
     }
 
-    /// Returns the JSON that a path has.
+    /// Requests a path, and parses the response as JSON.
     ///
     /// # Errors
     /// There is no answer in JSON.
@@ -186,8 +190,8 @@ pub(crate) fn health(server: &Address) -> Option<Health> {
     Health::read(&four_letter(server, "hlth").ok()?)
 }
 
-/// Finds out why a server that accepts connections opens no session. The client protocol cannot
-/// tell the reason.
+/// Returns a message that explains why a server accepts connections but opens no session. The
+/// client protocol carries no reason, so this function asks with four-letter commands.
 pub(crate) fn diagnose_session_failure(server: &str) -> String {
     let unexplained = |reason: String| {
         format!("{server} accepts connections, but no session could be established ({reason})")
@@ -199,7 +203,8 @@ pub(crate) fn diagnose_session_failure(server: &str) -> String {
 
     let response = match four_letter(&address, "srvr") {
         Ok(response) => response,
-        // A web server waits for the rest of its request.
+        // A web server takes `srvr` for the start of an HTTP request and waits for the rest, so the
+        // query times out. The empty response leads to "does not speak ZooKeeper".
         Err(_) if is_web_server(&address) => String::new(),
         Err(error) => return unexplained(os_error_text(&error)),
     };

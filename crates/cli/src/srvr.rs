@@ -2,7 +2,8 @@
 
 use oxkeeper_proto::Zxid;
 
-/// The response of ZooKeeper or Oxkeeper. A server that does not serve has none of the fields.
+/// The text of a response from ZooKeeper or Oxkeeper. The response of a server that is not serving
+/// has none of the fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Srvr<'a>(pub &'a str);
 
@@ -27,7 +28,8 @@ impl<'a> Srvr<'a> {
         self.field("Zookeeper version")?.split(',').next()
     }
 
-    /// Returns the ZooKeeper release that the server is or stands in for, such as `3.9.6`.
+    /// Returns the ZooKeeper release, such as `3.9.6`. For Oxkeeper, this is the release that it
+    /// emulates.
     pub fn release(self) -> Option<&'a str> {
         self.version()?.split('-').next()
     }
