@@ -42,7 +42,7 @@ pub(crate) struct Workload {
     pub znodes: usize,
 }
 
-/// Kinds of requests, in the order of the report.
+/// The kinds of requests, in the order of the report: a title and the function that sends one.
 const KINDS: &[(&str, SendRequest)] =
     &[
         ("read", |target, _, number| target.read(number)),
@@ -146,7 +146,8 @@ pub(crate) fn run(load: &Workload) -> Result<u8, Failure> {
         .map_err(failed("cannot create the benchmark znodes"))
         .and_then(|()| measure(load, &parent, &paths, &data));
 
-    // Whatever is left belongs to sessions that are closed now.
+    // Any znodes that "create, delete" has left are ephemeral, and `measure` has closed their
+    // sessions. So only `paths` and the parent remain to be deleted.
     let removed =
         send_all(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
     owner.close();
@@ -267,7 +268,8 @@ fn drive(load: &Workload, end: Instant, send: impl Fn(usize) -> Submitted) -> Ou
     let mut number = 0;
     loop {
         let is_over = Instant::now() >= end;
-        // Pairs of requests belong together: the second one deletes what the first one has created.
+        // Requests are sent in pairs, because in "create, delete" the second request deletes the
+        // znode of the first. So an open pair is completed even at the limit or after `end`.
         while (!is_over && in_flight.len() < load.outstanding) || number % 2 == 1 {
             let sent = Instant::now();
             match send(number) {
@@ -302,6 +304,7 @@ impl Outcome {
         self.longest = self.longest.max(nanoseconds);
     }
 
+    /// Counts an error, and sleeps for `PAUSE_AFTER_ERROR`.
     fn failed(&mut self, error: Error) {
         self.errors += 1;
         self.last_error = Some(error);
@@ -309,12 +312,12 @@ impl Outcome {
     }
 }
 
-/// Runs `bench load`, which belongs to the developers' benchmark binary. That replaces this
-/// process, so signals and the exit code need no forwarding. Returns only if that fails.
+/// Runs `bench load` by replacing this process with the developers' binary `oxkeeper-bench`, so
+/// signals and the exit code need no forwarding. Returns only if `exec` fails.
 pub(crate) fn exec_load(arguments: &[String]) -> Failure {
     const BINARY: &str = "oxkeeper-bench";
 
-    // One beside this binary is preferred to one in `PATH`: it comes from the same build.
+    // Prefer the binary beside this one to one in `PATH`, since it comes from the same build.
     let sibling = std::env::current_exe().ok().map(|own| own.with_file_name(BINARY));
     let binary = sibling.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(BINARY));
     let error = Command::new(&binary).args(arguments).exec();

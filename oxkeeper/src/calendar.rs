@@ -5,7 +5,7 @@ use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{CivilDateTime, JavaDate, Zone};
 
-/// The zone of the user.
+/// The local time zone of this process.
 pub(crate) struct LocalZone(Zone);
 
 impl LocalZone {
@@ -40,6 +40,7 @@ impl LocalZone {
         format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}{offset}")
     }
 
+    /// Returns the local date and time, and the abbreviation of the time zone at that moment.
     fn civil(&self, epoch_ms: i64) -> (CivilDateTime, String) {
         let seconds = epoch_ms.div_euclid(1000);
         let (offset_seconds, name) = self.0.at(seconds);

@@ -23,7 +23,8 @@ const CA_VALIDITY_DAYS: i64 = 3650;
 const PRIVATE_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
 
-/// The longest name that leaves room for the rest of a file's name.
+/// The limit for a subject's name. The name becomes part of file names, which also need room for a
+/// prefix and an extension.
 const MAX_NAME_BYTES: usize = 230;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -169,6 +170,7 @@ fn subject(role: Role, text: &str) -> Result<CertificateSubject, String> {
     Ok(CertificateSubject { role, name, alt_names })
 }
 
+/// Returns the requested subjects, or the defaults. Rejects two subjects with the same file names.
 fn subjects(matches: &ArgMatches) -> Result<Vec<CertificateSubject>, Failure> {
     let requested =
         |name| matches.get_many::<CertificateSubject>(name).into_iter().flatten().cloned();
@@ -268,9 +270,9 @@ fn settings_lines(role: Role, store: &Path, trusted: &Path, port: u16) -> String
 
 /// Writes a file with this mode, or replaces it and keeps its owner and mode.
 ///
-/// A running server reads a renewed key store by itself. So the new file must appear in one step,
-/// or the server could see a key without its certificate, and it must stay readable for the
-/// server's user when root renews it.
+/// A running server reloads a renewed key store automatically. The file is therefore replaced
+/// atomically, so that the server never sees a key without its certificate. Owner and mode are kept
+/// so that the server's user can still read a file that root has renewed.
 fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
     let write = || {

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
 
-/// Returns the value of a variable, if it has one.
+/// Looks up an environment variable by name. Returns `None` if it is not set.
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Suffix of a variable whose value is read from a file, such as a mounted Secret.
@@ -49,7 +49,7 @@ pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
     let name = Path::new(invoked_as).file_name()?.to_str()?;
     let variable = variable_or_file;
     if name == "zkServer.sh" || is_image(&variable) {
-        // As the official image does. Testcontainers waits for log lines there.
+        // The official image logs to standard output, where Testcontainers waits for log lines.
         oxkeeper_monitor::logging::use_stdout();
     }
 
@@ -74,6 +74,7 @@ pub(crate) fn add_auth_options(arguments: &mut Vec<String>) {
     insert_auth_options(arguments, &variable_or_file);
 }
 
+/// Whether this process runs in the container image, judging by the variables that the image sets.
 fn is_image(variable: Variable<'_>) -> bool {
     ["ZOO_CONF_DIR", "ZOO_DATA_DIR"].iter().all(|name| variable(name).is_some())
 }
@@ -84,6 +85,8 @@ fn insert_auth_options(arguments: &mut Vec<String>, variable: Variable<'_>) {
     }
 }
 
+/// Inserts the container's SASL and TLS options after the subcommand, which is the first argument.
+/// `preflight` gets them only if it checks the container's own zoo.cfg.
 fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
     let zoo_cfg = configuration_file(variable);
     let is_own_file = |argument: &String| {
@@ -107,8 +110,10 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
     arguments.splice(1..1, options);
 }
 
+/// Returns the `-D` options that give the server its JAAS file and make it require SASL.
 fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
-    // A zoo.cfg that was not generated from the variables lacks these lines.
+    // A zoo.cfg that was not generated from the variables lacks the SASL options, so they are
+    // passed as properties.
     let lines = security_settings::client_sasl_lines(variable).into_iter();
     let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
     jaas_option("Server {", variable).into_iter().chain(lines).collect()
@@ -116,8 +121,8 @@ fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
 
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
-/// Returns the option that names the JAAS file of this container, if there is one with this section
-/// and the flags name no other.
+/// Returns the `-D` option that names this container's JAAS file. Returns `None` if no such file
+/// contains `section`, or if the JVM flag variables already name a JAAS file.
 fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
         |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
@@ -137,8 +142,8 @@ fn names_jaas_file(variable: Variable<'_>) -> bool {
         .any(|name| variable(name).is_some_and(|flags| flags.contains(JAAS_OPTION)))
 }
 
-/// Returns the places of the JAAS file: beside zoo.cfg, and in the data directory, since a mounted
-/// configuration is often read-only.
+/// Returns the default path of the JAAS file, beside zoo.cfg, and the fallback path in the data
+/// directory. The fallback exists because a mounted configuration directory is often read-only.
 fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
     let data = variable("ZOO_DATA_DIR").unwrap_or_else(|| "/data".to_owned());
     [

@@ -17,9 +17,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8080;
-/// ZooKeeper, and Oxkeeper before 0.4.0, ignore `persist`, and keep the snapshot in their dataDir.
+/// The AdminServer command that streams a snapshot. ZooKeeper, and Oxkeeper before 0.4.0, ignore
+/// `persist=false`, and also keep the snapshot in their dataDir.
 const COMMAND: &str = "snapshot?streaming=true&persist=false";
-/// A retry would succeed and hide the failure, so schedulers need to tell it from others.
+/// The exit code if the new snapshot has a lower zxid than an earlier backup. The snapshot is saved
+/// anyway, so a retry would succeed and hide the possible data loss. The separate code lets a
+/// scheduler avoid that retry.
 const EXIT_ZXID_FELL: u8 = 3;
 /// An unresponsive server is skipped after this time, not after the much longer `--timeout`.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,6 +71,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 /// Why one attempt has failed.
 struct AttemptError {
     reason: String,
+    /// Whether another attempt on the same server may succeed.
     is_transient: bool,
 }
 
@@ -85,6 +89,7 @@ impl From<io::Error> for AttemptError {
 
 struct Client<'a> {
     tls: Security,
+    /// The value of the `Authorization` header.
     authorization: String,
     timeout: Duration,
     allows_fuzzy: bool,
@@ -112,6 +117,8 @@ impl<'a> Client<'a> {
         })
     }
 
+    /// Tries the servers in order until one delivers a snapshot. Each further round retries only
+    /// the servers whose error was transient.
     fn save_from_any(
         &self,
         mut servers: Vec<Url>,
@@ -154,6 +161,7 @@ impl<'a> Client<'a> {
         let progress = Progress::step("Downloading and verifying the snapshot");
         let mut response = self.get(server, COMMAND, Some(&self.authorization), self.timeout)?;
         if response.status != 200 || response.is_json {
+            // If the response is an error, this returns its reason.
             read_json(response)?;
             return Err(Failure::unexpected("the response contains no snapshot").into());
         }

@@ -1,8 +1,8 @@
 //! `oxkeeper --preflight [--members] ARGUMENTS`: runs the checks of [`crate::preflight`] on the
 //! command line of a server, offline unless `--members` is given.
 //!
-//! `zkServer.sh preflight` passes exactly the arguments of its start, so both reject the same flags
-//! and read the same argument files.
+//! `zkServer.sh preflight` passes exactly the arguments with which it would start the server, so
+//! the check rejects the same flags and reads the same argument files as a real start.
 
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{self, Invocation, Request, Source};

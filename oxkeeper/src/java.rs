@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 /// The timeout of ZooKeeper's FourLetterWordMain.
 pub(crate) const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The `main` method of an emulated class. It takes the arguments and returns the exit code.
 type Class = fn(&[String]) -> Result<u8, Failure>;
 
 /// The tool classes. The server's own parser handles `QuorumPeerMain` and `ZooKeeperServerMain`.

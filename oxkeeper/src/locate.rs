@@ -16,10 +16,11 @@ pub(crate) fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure>
     PartialConfig::read(file).map_err(|error| Failure::usage(error.message))
 }
 
-/// Returns the directories in a configuration. The rest of it may be incomplete or from a later
-/// version.
+/// Returns the dataDir and dataLogDir of a zoo.cfg. The other options are not validated, so the
+/// file may be incomplete or from a later version.
 pub(crate) fn directories_of(file: &Path) -> Result<Directories, Failure> {
-    // An unreadable file is not a usage error, so it has a different exit code.
+    // `read_partial_config` reports every error as a usage error. Opening the file first gives an
+    // unreadable file a different exit code.
     std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
     let partial_config = read_partial_config(file)?;
     let Some(data) = partial_config.data_dir else {

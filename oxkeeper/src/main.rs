@@ -9,7 +9,8 @@
 
 #![forbid(unsafe_code)]
 
-/// Prints a line. It is no error if the reader has gone (`| head`, `| grep -q`).
+/// Prints a line to standard output. Unlike `println!`, it ignores write errors, such as a pipe
+/// that `head` or `grep -q` has closed.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -65,7 +66,8 @@ fn main() -> ExitCode {
         arguments.remove(0);
     }
 
-    // The server, and the tools that accept properties as arguments, override this.
+    // Apply the IPv4 or IPv6 preference from the environment. The server, and the tools that accept
+    // properties as arguments, override it later.
     Properties::of_environment(|name| std::env::var(name).ok()).apply_address_preference();
     if let Some(code) = container::run(&invoked_as, &arguments) {
         return code;

@@ -73,7 +73,7 @@ pub(crate) fn write(
     put("zoo.cfg.5", configuration_page().map_err(failed)?)
 }
 
-/// Returns clap's page. It has no date, so that packages can be reproduced.
+/// Returns the man page that clap generates. It has no date, so that builds are reproducible.
 fn page_of(command: Command, name: &str) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     let man = Man::new(command.name(name.to_owned()).version(version::OXKEEPER))

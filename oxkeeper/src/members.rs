@@ -27,19 +27,20 @@ const FEATURE_METRICS: &[(&str, &str)] = &[
     ("zk_observer_masters_connections", "observerMasterPort"),
 ];
 
+/// The result of querying each member.
 type Responses = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 
 /// What the running servers have reported.
 #[derive(Default)]
 pub(crate) struct ServerReports {
-    /// The oldest ZooKeeper among them.
+    /// The oldest ZooKeeper build among the servers that responded.
     pub oldest: Option<Build>,
     /// The ZooKeeper build of the server to be replaced, or else the newest that responds.
     pub replaced: Option<Build>,
     /// The `conf` output of the server to be replaced, if that responds. It is empty unless the
     /// command is allowed.
     pub own_options: Option<BTreeMap<String, String>>,
-    /// The same for the other members, with their names.
+    /// The name and the `conf` output of each other member that responded.
     pub other_options: Vec<(String, BTreeMap<String, String>)>,
 }
 
@@ -95,7 +96,8 @@ pub(crate) fn check(
         );
     }
 
-    // Starting a member never costs the quorum, and neither does stopping one without a vote.
+    // Only stopping a running voter can lose the quorum. Starting a member cannot, and neither can
+    // stopping an observer or a standalone server.
     if is_running && !ensemble.is_observer && mode_of(&responses, ensemble.my_id) != "standalone" {
         let unknown: Vec<Sid> =
             responses.keys().copied().filter(|sid| ports(*sid).is_empty()).collect();
@@ -184,8 +186,9 @@ fn remedy_for_ports(members: &str, is_secured: bool) -> String {
     }
 }
 
-/// Returns the settings for the TLS ports in `server.N` lines: those of this process, or else the
-/// server's own certificate if a member has no other port.
+/// Returns the TLS settings for querying the TLS ports in `server.N` lines. These are the settings
+/// of this process, if it has any. Otherwise, if some member has only a TLS port, they use this
+/// server's own certificate.
 fn tls_settings(
     report: &mut Report,
     config: &ServerConfig,
@@ -253,10 +256,12 @@ fn check_membership(
     let mut is_same = true;
     for Difference { text, unlisted } in differences {
         match unlisted {
-            // A leader accepts observers that it does not list, which makes a trial possible.
+            // This server is an unlisted observer. A leader accepts such observers, which lets
+            // operators try Oxkeeper without changing the ensemble.
             Some((sid, true)) if sid == ensemble.my_id => continue,
             Some((_, true)) => report.warn(&format!("{name} lists different observers: {text}")),
-            // The majorities before and after adding one voter overlap.
+            // This server is a new voter. Adding one voter is safe, because every majority of the
+            // old voters overlaps every majority of the new voters.
             Some((sid, false)) if sid == ensemble.my_id && !is_running => report.warn(&format!(
                 "{name} does not list this server yet: add it with reconfig, or by a rolling \
                  restart"
@@ -277,6 +282,8 @@ fn check_membership(
     }
 }
 
+/// Reports a member's timing options that differ from this configuration, and features in use that
+/// Oxkeeper does not support.
 fn check_options(
     report: &mut Report,
     name: &str,
@@ -330,7 +337,7 @@ fn mode_of(responses: &Responses, sid: Sid) -> &str {
     responses.get(&sid).and_then(|response| response.as_ref().ok()).map_or("", |info| &info.mode)
 }
 
-/// Judges whether the ensemble can do without this running voter.
+/// Reports whether the ensemble keeps a safe quorum if this server, a running voter, is stopped.
 fn check_safe_to_stop(
     report: &mut Report,
     responses: &Responses,

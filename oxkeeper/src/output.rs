@@ -22,7 +22,7 @@ pub(crate) fn wrap_stdout<W>(stream: W) -> EscapingWriter<W> {
     EscapingWriter { stream, is_terminal: io::stdout().is_terminal() }
 }
 
-/// Returns standard output for long texts. `flush` writes the rest.
+/// Returns buffered standard output, for long texts. The caller must call `flush`.
 pub(crate) fn buffered_stdout() -> EscapingWriter<BufWriter<io::StdoutLock<'static>>> {
     wrap_stdout(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
 }

@@ -116,11 +116,16 @@ pub(crate) fn parse_bound(
 
     let zxid = Zxid(text.parse().map_err(|_| Error::Zxid)?);
     let (first, last) = history().into_inner();
-    // A caller that polls asks for the zxid after the last one. An ensemble has no epoch 0: a long
-    // number there is a time, or a hexadecimal zxid without its prefix.
+    // The number may be a zxid if it is at most one past the last zxid, which a caller that polls
+    // for new changes asks for. In epoch 0 it must also be short, unless the history starts in that
+    // epoch: an ensemble has no epoch 0, so a long number there is a time, or a hexadecimal zxid
+    // without `0x`.
     let may_be_zxid = zxid.0 <= last.0.saturating_add(1)
         && (zxid.epoch() > 0 || first.epoch() == 0 || text.len() < 8);
 
+    // Decide whether the number may also be a time. An implausible timestamp counts only if the
+    // number cannot be a zxid. A valid number of milliseconds counts only with 13 digits, the
+    // length of present-day timestamps.
     let time = time_of_number(text, local, now_ms).filter(|time| match text.len() {
         _ if *time == Err(Error::Implausible) => !may_be_zxid,
         11 | 12 | 14.. => time.is_err() || date::is_compact(text),
@@ -172,7 +177,8 @@ fn time_of_number(digits: &str, local: &LocalZone, now_ms: i64) -> Option<Result
     }
 }
 
-/// Parses `2h`, `10 mins` or `1d04h`. A day has 24 hours; months and years have no fixed length.
+/// Parses `2h`, `10 mins` or `1d04h`. A day has 24 hours. Months and years are rejected, since they
+/// have no fixed length.
 fn span_ms(text: &str) -> Option<i64> {
     let text = text.trim();
     // jiff would take a time of day for a duration.

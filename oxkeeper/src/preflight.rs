@@ -62,8 +62,9 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
     report.add(findings);
 }
 
-/// Returns the `-D` flags that are meant for the server. With `zookeeper.client.secure`, the stores
-/// are those of the client that asks the other members.
+/// Returns the `-D` flags that are meant for the checked server. If `zookeeper.client.secure` is
+/// given, the `zookeeper.ssl.*` flags other than `ssl.quorum.*` are left out: they then configure
+/// the TLS client with which `preflight` queries the other members.
 pub(crate) fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
     let is_secure =
         arguments.iter().any(|argument| argument.starts_with("-Dzookeeper.client.secure="));
@@ -98,7 +99,7 @@ pub(crate) fn run(
     for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
         report.fail(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
-    // The file exists if a package's service reads it.
+    // Only a warning: the service of a package reads this file, and passes its settings on.
     for notice in request.unapplied_definitions(&[PACKAGE_ENV_FILE]) {
         report.warn(&notice.message);
     }
@@ -137,8 +138,8 @@ fn load(report: &mut Report, request: &Request) -> Option<LoadedConfig> {
     }
 }
 
-/// Runs the checks of a start in its order, so that the first problem determines the exit code.
-/// `config` is `None` if `zoo_cfg` is invalid.
+/// Runs the checks in the same order as a starting server, so that the first problem gives the exit
+/// code that the server would have. `config` is `None` if `zoo_cfg` is invalid.
 fn check_startup(
     report: &mut Report,
     request: &Request,
@@ -150,7 +151,7 @@ fn check_startup(
         Some(config) => {
             Some(Directories { data: config.data_dir.clone(), log: config.data_log_dir.clone() })
         }
-        // The directories can be checked nevertheless.
+        // The directories can be checked even if other options are invalid.
         None => directories_of(zoo_cfg).ok(),
     };
     let refusal = config.and_then(|config| config.check_directories().err());

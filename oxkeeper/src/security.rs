@@ -41,7 +41,8 @@ pub(crate) fn extract_client_properties(
     }
 
     let properties = client_properties(definitions, file)?;
-    // These two open sessions, which may need SASL.
+    // `preflight` and `bench` open sessions, which may need SASL. The other subcommands send only
+    // four-letter commands.
     if matches!(subcommand, "preflight" | "bench") {
         apply(&properties)?
     } else {
@@ -149,7 +150,7 @@ pub(crate) fn with_reachable_ports(
         }
     }
 
-    // `secureClientPort` overrides the own line.
+    // `secureClientPort` overrides the TLS port in this server's own `server.N` line.
     if let Some(own) = ensemble.config.members.get_mut(&ensemble.my_id) {
         own.secure_client = None;
     }

@@ -18,9 +18,9 @@ use split_brain::Conflict;
 use std::time::Duration;
 use view::ServerView;
 
-/// How often the servers are asked again before a conflict is reported, and the pause before each
-/// time. A ZooKeeper leader notices within half a tick, 1 s by default, that its followers have
-/// closed their connections.
+/// How often the servers are queried again before a conflict is reported, and the pause before each
+/// round. A deposed ZooKeeper leader needs up to half a tick, 1 s by default, to notice that its
+/// followers have disconnected. Until then it still reports itself as leader.
 const CONFIRMATIONS: usize = 2;
 const CONFIRMATION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -85,7 +85,8 @@ fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Co
 }
 
 fn find_conflicts(views: &mut [ServerView], timeout: Duration) -> Vec<Conflict> {
-    // Monitoring runs `status` often, so a healthy ensemble is not asked for more.
+    // Monitoring runs `status` often, so the extra queries for the members are sent only if the
+    // roles suggest a split brain.
     if split_brain::is_suspected(views) {
         for view in views.iter_mut() {
             view.query_members(timeout);

@@ -16,12 +16,15 @@ use std::time::{Duration, Instant};
 const DEFAULT_PORT: u16 = 7000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long to wait while no server is seen serving. A network policy may hide a healthy ensemble,
-/// which shrinks by itself once the kubelet has delivered the size, within 90 s.
+/// How long to wait while no server is seen serving. A network policy may hide a healthy ensemble.
+/// Such an ensemble still shrinks once the kubelet has updated the size file, which takes up to 90
+/// s, so this wait is longer than that.
 const UNOBSERVED_WAIT: Duration = Duration::from_secs(120);
-/// Consecutive polls that tell an outage from a leader election, during which no server serves.
+/// The number of consecutive polls without a serving server after which the ensemble counts as
+/// down. One poll is not enough, because no server serves during a leader election either.
 const OUTAGE_POLLS: usize = 4;
-/// The same after the ensemble was seen serving, since the shrink itself causes elections.
+/// Replaces `OUTAGE_POLLS` once the ensemble has been seen serving. It is higher because the shrink
+/// itself causes elections.
 const OUTAGE_POLLS_WHILE_SHRINKING: usize = 20;
 
 /// What a serving server reports.
@@ -36,7 +39,8 @@ struct Report {
 #[derive(Default)]
 struct PollResult {
     report: Option<Report>,
-    /// The server says that it is not serving. Silence says nothing: it may be a network policy.
+    /// Whether the server answered that it is not serving. False if it did not answer, since a
+    /// network policy may block a healthy server.
     is_not_serving: bool,
 }
 

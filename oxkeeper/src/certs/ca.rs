@@ -47,9 +47,9 @@ pub(super) struct CertificateSubject {
 
 pub(super) struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its certificate.
+    /// The CA certificate.
     pub pem: String,
-    /// When its certificate expires, in seconds since 1970.
+    /// When the CA certificate expires, in seconds since 1970.
     pub not_after: i64,
 }
 

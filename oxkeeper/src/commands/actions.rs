@@ -51,6 +51,7 @@ fn timeout(matches: &ArgMatches) -> Duration {
     Duration::from_millis(*matches.get_one::<u64>("timeout").expect("it has a default"))
 }
 
+/// Returns a server's directories. `data` must be present; `log` defaults to it.
 pub(super) fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
     let data = data.expect("required").to_owned();
     Directories { log: log.map_or_else(|| data.clone(), Path::to_owned), data }
@@ -130,7 +131,8 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
         return Ok(0);
     }
 
-    // Without TLS, `send_command` has checked this.
+    // The response is empty, which is an error unless it is an empty list. `send_command` checks
+    // that only for plaintext connections.
     let security = Security::of_process();
     if security.has_tls()
         && !query::has_nothing_to_list(&security, &server, command, timeout(matches))
@@ -295,7 +297,7 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
         force: matches.get_flag("force"),
     };
     match initialize::initialize(&request, &mut io::stdout()) {
-        // As in ZooKeeper, messages are part of the output.
+        // ZooKeeper prints these error messages on standard output too.
         Err(failure) if failure.exit_code != 0 => {
             say!("{failure}");
             Ok(failure.exit_code)

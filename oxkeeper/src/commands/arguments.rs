@@ -4,10 +4,12 @@ use crate::{point_in_time, security};
 use clap::{Arg, ArgAction, Command, value_parser};
 use std::path::PathBuf;
 
+/// An option without a value that has a short and a long form.
 fn flag(name: &'static str, short: char, help: &'static str) -> Arg {
     Arg::new(name).long(name).short(short).action(ArgAction::SetTrue).help(help)
 }
 
+/// An option without a value that has only a long form.
 fn switch(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }

@@ -14,7 +14,8 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a running backup waits for the repair of removed files.
+/// How long a continuous backup waits for the server to repair its data directory after files were
+/// removed from it.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -55,7 +56,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
             eprintln!("{note}");
         }
 
-        // A backup that fails the check keeps its older states.
+        // Verify before purging, so that a backup that fails verification keeps its older files.
         if is_once {
             let progress = Progress::bytes("Verifying");
             let notes = backup_directory.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
@@ -166,7 +167,7 @@ fn write_restored(
     let allowed =
         restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
 
-    // The notes so far have been printed.
+    // The caller has printed the earlier notes. Only the notes from writing are printed below.
     restored.notes.clear();
     let progress = Progress::step("Writing and verifying the snapshot");
     let written = restore::write(restored, target, allowed)?;
@@ -179,7 +180,8 @@ fn write_restored(
     Ok(())
 }
 
-/// Returns a server's directories: those in `--config`, or the one in `name` and `--log-dir`.
+/// Returns a server's directories: those in the zoo.cfg of `--config`, or else the values of the
+/// option `name` and of `--log-dir`. Returns `None` if neither `--config` nor `name` is given.
 fn server_directories(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
     match (path(matches, "config"), path(matches, name)) {
         (Some(config), _) => directories_of(config).map(Some),

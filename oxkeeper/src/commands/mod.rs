@@ -31,6 +31,7 @@ enum Run {
 struct Subcommand {
     name: &'static str,
     about: &'static str,
+    /// Declares the subcommand's arguments to clap.
     arguments: fn(Command) -> Command,
     run: Run,
 }
@@ -189,7 +190,8 @@ fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<Strin
         "status" | "4lw" | "bench" => {
             security::extract_client_properties(name, arguments).map(with_long_server_option)
         }
-        // Its `-D` flags are also properties of the server that it checks.
+        // The `-D` flags of `preflight` are also properties of the server that it checks, so they
+        // are passed on to clap.
         "preflight" => {
             let rest = security::extract_client_properties(name, arguments)?;
             Ok(preflight::definitions(arguments).chain(rest).collect())
@@ -198,7 +200,8 @@ fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<Strin
     }
 }
 
-/// Turns `-server`, as `zkCli.sh` spells it, into `--server`. To clap it is six short options.
+/// Turns `-server`, as `zkCli.sh` spells it, into `--server`. clap would otherwise parse it as six
+/// short options.
 fn with_long_server_option(mut arguments: Vec<String>) -> Vec<String> {
     for argument in arguments.iter_mut().take_while(|argument| *argument != "--") {
         if argument == "-server" || argument.starts_with("-server=") {
@@ -261,7 +264,8 @@ pub(crate) fn suggestion(arguments: &[String]) -> Option<String> {
         format!("cli {}", quoted.join(" "))
     };
 
-    // `-server` is also a flag of the JVM, which has no value.
+    // `-server` is also a JVM flag, but one without a value. So suggest `cli` only if a value and a
+    // client command follow it.
     if let [flag, servers, rest @ ..] = arguments
         && matches!(flag.as_str(), "-server" | "--server")
         && !servers.starts_with('-')

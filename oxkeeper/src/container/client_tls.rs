@@ -50,11 +50,14 @@ pub(super) fn options(
     let port = format!(":{}", secure.port);
     let is_tls_only = partial_config.client_port.as_ref()?.is_secure;
 
-    // A line with a host is served only there.
+    // If a `server.N` line names a host for the secure port, the server listens only on that host.
+    // Otherwise it is reached on localhost.
     let host = secure.host.as_deref().filter(|_| secure.source != PortSource::SecureClientPort);
     let host = host.filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
     let local = Address::new(host.unwrap_or("localhost"), secure.port).to_string();
 
+    // Find the server that the subcommand will connect to. If the user has named none and the
+    // server accepts only TLS, `options` starts with the arguments that name the secure port.
     let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
         ("cli", Some(server)) => (server, vec![]),
         ("cli", None) if is_tls_only => (&*local, vec!["-server".to_owned(), local.clone()]),
@@ -79,6 +82,7 @@ pub(super) fn options(
     if hosts.strip_suffix(&port) == Some("localhost") {
         definitions.push("zookeeper.ssl.hostnameVerification=false".to_owned());
     }
+    // Properties that the user has set in the environment take precedence.
     definitions.retain(|it| it.split('=').next().and_then(|name| environment.get(name)).is_none());
     options.extend(definitions.iter().map(|definition| format!("-D{definition}")));
     Some(options)

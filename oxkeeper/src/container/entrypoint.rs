@@ -99,8 +99,9 @@ fn warn_of_unsupported_variables() {
     }
 }
 
-/// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
-/// file in the data directory is written again at each start.
+/// Writes the JAAS file for `ZOO_ENABLE_AUTH` if zoo.cfg was not generated at this start. Does
+/// nothing if a JAAS file exists beside zoo.cfg or is named in the JVM flags. The file goes into
+/// the data directory, and is rewritten at each start.
 fn write_jaas_file(
     zoo_cfg: &Path,
     variable: Variable<'_>,
@@ -114,7 +115,8 @@ fn write_jaas_file(
         return Ok(());
     }
 
-    // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
+    // Leave out the quorum sections: quorum SASL also needs options in zoo.cfg, which is not
+    // generated here. The server warns if these options are missing.
     let without_quorum_auth =
         |name: &str| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH");
     let Some(jaas) = security_settings::jaas_content(&without_quorum_auth)? else { return Ok(()) };
@@ -138,6 +140,7 @@ fn copy_my_id(id_file: &Path, zoo_cfg: &Path, needs_chown: bool) -> Result<(), F
     write_once(&data.join("myid"), &my_id, needs_chown)
 }
 
+/// Creates a file with this text, unless the file exists.
 fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure> {
     if file.exists() {
         return Ok(());
@@ -161,7 +164,8 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
         chown(file, Some(USER), Some(USER)).map_err(failed)?;
     }
 
-    // A power cut could leave an empty file, which no later start would write again.
+    // Without fsync, a power failure could leave an empty file. Later starts would see that the
+    // file exists, and never write it again.
     created.sync_all().and_then(|()| sync_parent(file)).map_err(failed)
 }
 

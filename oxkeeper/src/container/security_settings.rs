@@ -99,6 +99,8 @@ pub(super) fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
     lines
 }
 
+/// Returns the zoo.cfg lines for a key store and a trust store. `prefix` starts the names of the
+/// variables, and `option` those of the options.
 fn stores(variable: Variable<'_>, prefix: &str, option: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for (store, store_option) in [("KEYSTORE", "keyStore"), ("TRUSTSTORE", "trustStore")] {
@@ -126,6 +128,7 @@ pub(super) fn super_digest_option(
     let Some(file) = variable("ZOO_SUPER_CREDENTIALS_FILE") else { return Ok(None) };
     let credentials = security::read_credentials(Path::new(&file))?;
 
+    // `of_environment` asks for `CLIENT_JVMFLAGS`, but the server's flags are needed here.
     let mut properties =
         Properties::of_environment(|name| variable(&name.replace("CLIENT_", "SERVER_")));
     // The server reports an unreadable zoo.cfg.
@@ -166,7 +169,8 @@ pub(super) fn jaas_content(variable: Variable<'_>) -> Result<Option<String>, Fai
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
-/// Returns a section with the accepted users. Both variables are lists.
+/// Returns a JAAS section with the accepted users. `names` are the variable with the list of users,
+/// and the variable with the list of their passwords.
 fn server_section(
     variable: Variable<'_>,
     section: &str,
@@ -205,7 +209,8 @@ fn server_section(
     Ok(section_of(section, &entries.collect::<Result<Vec<_>, Failure>>()?))
 }
 
-/// Returns a section with the credentials of a learner or a local client.
+/// Returns a JAAS section with the credentials of a learner or a local client. `names` are the
+/// variable with the user, and the variable with the password.
 fn client_section(
     variable: Variable<'_>,
     section: &str,

@@ -3,8 +3,9 @@
 
 use super::{Variable, security_settings};
 
-/// Options, the variables that set them, and the default; none if it is that of the server. The
-/// official image's variables are last, since the image itself sets them.
+/// Each entry has a zoo.cfg option, the variables that set it, and the default to write (`None`
+/// leaves the server's default). The first variable that is set wins. The official image's variable
+/// comes last: the image always sets it, so it would hide Bitnami's variable.
 const OPTIONS: &[(&str, &[&str], Option<&str>)] = &[
     ("dataDir", &["ZOO_DATA_DIR"], Some("/data")),
     ("dataLogDir", &["ZOO_DATA_LOG_DIR"], Some("/datalog")),
@@ -70,8 +71,9 @@ pub(super) fn generic_option_line(name: &str, value: &str) -> Option<String> {
     Some(format!("{}={value}", option.replace('_', ".")))
 }
 
-/// Whether a variable looks like one for this image, or is one of Confluent's, and is not read.
-/// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
+/// Whether a variable seems meant for this image or for Confluent's, but is not read. Names with
+/// `_SERVICE_` or `_PORT` are exempt, because Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and
+/// others if a Service is named `zoo`.
 pub(super) fn is_unsupported(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHER_VARIABLES.contains(&name)
@@ -113,8 +115,8 @@ pub(super) fn generate_zoo_cfg(
 
     let servers = servers(variable);
     if servers.len() > 1 {
-        // A pod starts before its own name resolves. By default, the server would exit after three
-        // attempts.
+        // A pod starts before its own name resolves, so binding the election port fails at first.
+        // By default the server would exit after three attempts; 0 removes that limit.
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
@@ -151,7 +153,8 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     let listed =
         text.split([',', ';', ' ', '\t', '\n']).filter(|server| !server.is_empty()).enumerate();
     let member = |(index, server): (usize, &str)| {
-        // An IPv6 address may have `::` in it too, but a bracket and ports follow that one.
+        // The server id follows the last `::`. An IPv6 address may contain `::` too, but then a
+        // closing bracket and the ports follow it.
         let (address, number) = server
             .rsplit_once("::")
             .filter(|(_, number)| !number.contains([':', ']']))

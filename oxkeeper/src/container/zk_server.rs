@@ -44,15 +44,14 @@ fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
     Ok(oxkeeper_server::main_with(arguments, variable))
 }
 
-/// Returns the logging options from the variables of the scripts. Those in `JVMFLAGS` come
-/// later and win.
+/// Returns the logging options for `ZOO_LOG4J_PROP` and the other logging variables of the scripts.
 fn log_options(variable: Variable<'_>) -> Vec<String> {
     let Some(logger) = variable("ZOO_LOG4J_PROP").or_else(|| variable("ZOO_LOG_LEVEL")) else {
         return Vec::new();
     };
     let directory = variable("ZOO_LOG_DIR").unwrap_or_else(|| "/logs".to_owned());
 
-    // The log of a container is read from its console, even if there is a file.
+    // Container runtimes collect logs from the console, so log there even if a file is configured.
     let mut options = vec![
         format!("-Dzookeeper.root.logger={logger},CONSOLE"),
         format!("-Dzookeeper.log.dir={directory}"),

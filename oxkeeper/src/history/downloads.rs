@@ -28,15 +28,18 @@ pub(super) struct Downloads {
 struct Download {
     path: PathBuf,
     zxid: Zxid,
-    /// The Unix time in its name, in seconds. The state is from before the end of that second.
+    /// The Unix time in the file's name, in seconds. The snapshot was taken before that second
+    /// ended.
     second: Option<i64>,
     /// Set if the file had to be loaded for its zxid.
     verified: Option<Verified>,
 }
 
+/// The result of loading a snapshot completely.
 #[derive(Clone)]
 struct Verified {
     zxid: Zxid,
+    /// The evidence that the snapshot is fuzzy, if there is any.
     inconsistency: Option<String>,
     is_unverified: bool,
 }
@@ -51,7 +54,8 @@ impl Verified {
 }
 
 impl Downloads {
-    /// Returns `None` if `--from` names anything else.
+    /// Returns the snapshots of `--from`, if it names a snapshot file or a directory of downloads.
+    /// Returns `None` for a dataDir or a continuous backup, and without `--from`.
     pub(super) fn find(matches: &ArgMatches) -> Result<Option<Self>, Failure> {
         let Some(from) = matches.get_one::<PathBuf>("from") else { return Ok(None) };
         let entries = archive::list(from).unwrap_or_default();
@@ -138,6 +142,8 @@ impl Downloads {
             })
     }
 
+    /// Returns the newest snapshot that matches `--at` or `--before`. Unless a time is given, fails
+    /// if an earlier candidate has a higher zxid, because the two belong to different histories.
     fn select(&self, at: Option<Bound>, before: Option<Bound>) -> Result<&Download, Failure> {
         let fits = |file: &Download| match (at, before) {
             (Some(Bound::Zxid(zxid)), _) => file.zxid == zxid,

@@ -17,7 +17,8 @@ pub(super) fn print(
     warnings: impl IntoIterator<Item = String>,
 ) -> Result<(), Failure> {
     let is_only = matches.get_flag("only");
-    // The whole subtree is read even for one znode, whose counter depends on its children.
+    // Even with `--only`, the whole subtree has been read, because the sequence counter of a znode
+    // depends on its children.
     let nodes = exported_state.nodes.iter().filter(|(path, _)| !is_only || *path == root);
     let mut out = output::buffered_stdout();
     writeln!(out, "{}", export::header(root))?;

@@ -24,7 +24,7 @@ pub(super) fn error_line(message: &str) -> String {
     escape_controls(&json!({"type": "error", "message": message}).to_string())
 }
 
-/// Returns the line of a remark.
+/// Returns the JSON line for a remark, which is a message about the result as a whole.
 pub(super) fn remark(message: &str) -> String {
     escape_controls(&json!({"type": "remark", "message": message}).to_string())
 }
@@ -89,6 +89,7 @@ impl<W: Write> JsonLines<'_, W> {
         object
     }
 
+    /// Converts an entry of the session log.
     fn note(&self, SessionLogEntry { session, time_ms, activity }: &SessionLogEntry) -> Value {
         let mut object = json!({
             "type": "note",
@@ -157,7 +158,7 @@ fn add_client(object: &mut Value, client: Option<&Client>) {
     object["identities"] = json!(client.map(|client| &client.identities));
 }
 
-/// Adds data and ACL as an export has them, as far as they are known.
+/// Adds the data and the ACL in the format of an export. Omits whichever is unknown.
 fn add_value(object: &mut Value, value: &oxkeeper_history::Value) {
     if value.data != Data::Unknown {
         let bytes = value.data.bytes().filter(|_| value.data != Data::Null);
@@ -169,7 +170,7 @@ fn add_value(object: &mut Value, value: &oxkeeper_history::Value) {
     }
 }
 
-/// Returns the difference of the data as lines that begin with `-`, `+`, a blank or `@`. `None` if
+/// Returns the difference of the data as lines that begin with `-`, `+`, a space or `@`. `None` if
 /// one side is unknown or not text.
 fn unified_diff(event: &Event) -> Option<Vec<String>> {
     let before = match event.action {

@@ -1,5 +1,8 @@
 //! Locates the logs and snapshots for `oxkeeper history` from its options. Also suggests other
 //! sources: logs that a restore or a sync with the leader has set aside.
+//!
+//! Files that were set aside are named `oxkeeper.aside.*`. A label identifies one set of them, and
+//! `--aside LABEL` selects it.
 
 use crate::locate::directories_of;
 use clap::ArgMatches;
@@ -52,7 +55,8 @@ impl Location {
         }
     }
 
-    /// Refuses a label that only a snapshot has, which a truncation has set aside.
+    /// Rejects an `--aside` label that has no transaction logs. A truncation can set aside only a
+    /// snapshot, which leaves such a label.
     pub(super) fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
         match &self.source.aside {
             Some(label) if !history.aside_labels().any(|known| known == label) => {
@@ -62,7 +66,8 @@ impl Location {
         }
     }
 
-    /// Refuses a dataDir whose server has recorded other logs than those that were named.
+    /// Fails if the log directory does not have the logs that the server has recorded in its
+    /// dataDir. `--aside` skips the check.
     pub(super) fn check_logs(&self) -> Result<(), Failure> {
         let record = LogDirectory::new(&RealDisk::shared(), &self.directories);
         let mismatch = record.check().map_err(|e| Failure::of_file(&self.source.logs, &e))?;
@@ -80,7 +85,7 @@ impl Location {
         Err(Failure::unexpected(format!("{} {advice}", mismatch.expect("matched above"))))
     }
 
-    /// Returns where the history that is not in these files may be.
+    /// Returns messages that say where else the user may find history.
     pub(super) fn hints(&self, history: &History<'_>) -> Vec<String> {
         let mut hints = Vec::new();
         if !history.has_logs() && self.directories.data == self.directories.log {
@@ -132,8 +137,8 @@ fn files_of(directory: &Path) -> PathBuf {
     if version.try_exists().unwrap_or(true) { version } else { directory.to_owned() }
 }
 
-/// Adds the dataLogDir that the server of a dataDir has recorded. In a copy of a dataDir the record
-/// names the logs of the original, which may have diverged since.
+/// Adds the dataLogDir that the server has recorded in a dataDir. The record is ignored in a copy
+/// of a dataDir: there it names the logs of the original, which may have diverged since.
 fn with_recorded_logs(named: Directories) -> Directories {
     let record =
         LogDirectory::new(&RealDisk::shared(), &named).unconfigured_log_directory().ok().flatten();

@@ -78,6 +78,7 @@ struct Search<'a> {
     path: &'a str,
     location: Location,
     history: History<'a>,
+    /// The oldest transaction in the logs; `None` if they are empty.
     first: Option<TxnPosition>,
     local: LocalZone,
     progress: &'a Progress,
@@ -177,7 +178,8 @@ impl Search<'_> {
             return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
         }
 
-        // A caller that polls asks for the zxid after the last one.
+        // `--since` beyond the end of the logs is an error. The zxid directly after the last one is
+        // allowed, because a caller that polls for new changes asks for it.
         if let (Some(Bound::Zxid(wanted)), Some(last), None) =
             (query.since, searched.last, &corruption)
             && query.until.is_none()
@@ -257,7 +259,8 @@ impl Search<'_> {
             (None, None) => Point::End,
         };
 
-        // Without its logs a directory's newest snapshot would pass for its newest state.
+        // If logs were missing, the export would silently present the newest snapshot as the state
+        // at the requested time.
         if matches!(point, Point::End | Point::Time(_)) {
             self.location.check_logs()?;
         }
@@ -298,7 +301,7 @@ fn to_driver_acl(entry: &AclEntry) -> Acl {
     Acl { perms: entry.perms, scheme: entry.scheme.to_string(), id: entry.id.to_string() }
 }
 
-/// Returns an ACL without its hashes, since lists get pasted into tickets.
+/// Returns an ACL without its password hashes, since users paste this output into tickets.
 fn masked(acl: &[AclEntry]) -> Vec<Acl> {
     let mask = |entry: &AclEntry| match &*entry.scheme {
         "digest" => {

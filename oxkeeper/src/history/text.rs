@@ -30,10 +30,12 @@ pub(super) struct Table<'a, W> {
     local: &'a LocalZone,
     shows_data: bool,
     shows_differences: bool,
+    /// Whether the column headings have been printed.
     has_heading: bool,
-    /// The last time and the last client with their texts. Most rows share them with the row
-    /// before, and formatting them again would take longer than the search.
+    /// The time of the previous row, and its formatted text. Most rows repeat the time and the
+    /// client of the previous row, and formatting them again would take longer than the search.
     time: (Option<i64>, String),
+    /// The session and client of the previous row, and their formatted text.
     who: (Option<Who>, String),
 }
 
@@ -148,7 +150,8 @@ impl<'a, W: Write> Table<'a, W> {
             return self.data('-', &before.data).and_then(|()| self.data('+', after));
         };
 
-        // Otherwise a line that has only gained its newline would look unchanged.
+        // If only one value ends with a newline, mark the line that lacks it. Otherwise the removed
+        // and the added line would look the same.
         let shows_ends = !new.is_empty() && old.ends_with(b"\n") != new.ends_with(b"\n");
         for line in lines {
             let (sign, text) = match line {
@@ -176,6 +179,7 @@ impl<'a, W: Write> Table<'a, W> {
         lines.try_for_each(|line| writeln!(self.out, "    {sign} {}", escaped(line, true)))
     }
 
+    /// Prints an entry of the session log.
     fn note(&mut self, note: &SessionLogEntry) -> io::Result<()> {
         let (client, remark) = match &note.activity {
             SessionActivity::Connected(client) | SessionActivity::Identified(client) => {

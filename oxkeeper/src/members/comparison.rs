@@ -58,6 +58,7 @@ pub(super) fn diff_server_line(
         ("serverId", sid.to_string()),
         ("quorumPort", address.quorum_port.to_string()),
         ("electionPort", address.election_port.to_string()),
+        // `conf` prints 0 for a participant and 1 for an observer.
         ("peerType", u8::from(is_observer(member)).to_string()),
     ];
 
@@ -77,7 +78,8 @@ fn is_observer(member: &Member) -> bool {
     member.role == MemberRole::Observer
 }
 
-/// A member behind NAT has a wildcard in its own line, where the others have its host.
+/// Whether two `server.N` lines have the same role, hosts and ports. A wildcard matches any host,
+/// because a member behind NAT has a wildcard in its own line where the others have its host.
 fn is_same(local_value: &Member, remote_value: &Member) -> bool {
     let is_same_address = |(a, b): (&MemberAddress, &MemberAddress)| {
         (a.quorum_port, a.election_port) == (b.quorum_port, b.election_port)

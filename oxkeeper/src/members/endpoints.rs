@@ -78,7 +78,9 @@ pub(super) fn find(
         endpoints.push(endpoint(member.secure_client.as_ref(), port, tls.clone()));
     }
     if let Some(port) = plain_port {
-        // TLS settings are then meant for the TLS ports, and a plaintext port would reject them.
+        // If this server's line has a separate TLS port, the TLS settings of this process are meant
+        // for such ports. Without port unification, the plaintext port would reject a TLS
+        // handshake.
         let rejects_tls = own_secure.is_some() && !config.security.client_port_unification;
         let security = if process.has_tls() && rejects_tls { Security::default() } else { process };
         endpoints.push(endpoint(member.client.as_ref(), port, security));
@@ -86,8 +88,8 @@ pub(super) fn find(
     endpoints
 }
 
-/// Whether a member without a port in its line probably has the same one as this server. That does
-/// not hold if it shares its machine with another member.
+/// Whether a member without a client port in its line probably uses the same port as this server.
+/// This cannot be assumed if it shares its host with another member.
 fn is_guessable(members: &Config, sid: Sid, me: Sid) -> bool {
     let host = |member: &Member| member.addresses.first().map(|address| address.host.clone());
     let own_host = host(&members.members[&sid]);

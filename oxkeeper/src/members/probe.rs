@@ -21,7 +21,7 @@ const SESSION_TIMEOUT_MS: i32 = 4000;
 /// The answers of one member.
 #[derive(Debug)]
 pub(crate) struct ServerInfo {
-    /// Its client address, and its name in the report.
+    /// The client address on which the member responded.
     pub address: String,
     /// As [`parse_version`] returns it.
     pub version: String,
@@ -42,7 +42,7 @@ pub(crate) struct ServerInfo {
 #[derive(Debug)]
 pub(crate) struct ProbeFailure {
     pub reason: String,
-    /// Whether its election port is open.
+    /// False only if the member's election port is unreachable too.
     pub may_be_running: bool,
 }
 
@@ -91,6 +91,8 @@ fn first_response(endpoints: &[Endpoint]) -> Result<(&Endpoint, String), String>
     Err(first_error.unwrap_or_else(|| "its client port is not known".to_owned()))
 }
 
+/// Describes a member whose client port did not respond. Connects to its election port to tell a
+/// wrong client port from a server that is down.
 fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
     let addresses = oxkeeper_net::look_up(&member.host, member.election_port).unwrap_or_default();
     let may_be_running =

@@ -30,20 +30,23 @@ const ZONES: [(i32, &str); 14] = [
     (13, "nzdt"),
 ];
 
-/// The parts of a text. None may occur twice.
+/// The components of a date and time that have been found so far. None may occur twice.
 #[derive(Default)]
 struct Parts<'a> {
     /// `today` or `yesterday`.
     days_ago: Option<i64>,
+    /// From 1 for Monday to 7 for Sunday.
     weekday: Option<i8>,
     /// A month that is given by its name.
     month: Option<i8>,
     /// The numbers of the date, in their order.
     numbers: Vec<&'a str>,
+    /// The time of day, not parsed yet.
     clock: Option<&'a str>,
     is_pm: Option<bool>,
     offset_seconds: Option<i32>,
     zone: Option<&'a str>,
+    /// Whether the text has the format of `oxkeeper txnlog`, in which the month comes first.
     has_txnlog_form: bool,
 }
 
@@ -217,7 +220,8 @@ fn time_of_day(text: &str, is_pm: Option<bool>) -> Result<Time, Error> {
         Some(is_pm) if (1..=12).contains(&hour) => hour % 12 + 12 * i8::from(is_pm),
         Some(_) => return Err(Error::OutOfRange),
     };
-    // Time since 1970 has no leap seconds. In a run of digits, a 60 elsewhere is a typing error.
+    // Unix time has no leap seconds, so second 60 becomes 59. In a time without colons, that is
+    // done only in minute 59; in any other minute, 60 is taken for a typing error.
     let second = if second == 60 && (minute == 59 || whole.contains(':')) { 59 } else { second };
     Time::new(hour, minute, second, ms * 1_000_000).map_err(|_| Error::OutOfRange)
 }
@@ -235,10 +239,12 @@ fn known_offset_seconds(zone: &str) -> Option<i32> {
     found.map(|(hours, _)| hours * 3600)
 }
 
-/// Returns the one moment at which the clocks of a zone show a time. The default is the local zone.
+/// Converts a wall clock time to milliseconds since 1970. The default zone is the local one. Fails
+/// if a daylight saving change repeats or skips that time, or if the zone is unknown.
 fn in_zone(wall_clock_ms: i64, zone: Option<&str>, local: &LocalZone) -> Result<i64, Error> {
     let mut moments = Vec::new();
-    // The offsets of the day before and after differ only around a daylight saving change.
+    // Try the UTC offsets of the day before and of the day after. They differ only around a
+    // daylight saving change, where both or neither of them may fit.
     for near in [-DAY_SECONDS, DAY_SECONDS] {
         let offset = local.zone().offset_seconds(wall_clock_ms.div_euclid(1000) + near);
         let time_ms = wall_clock_ms - i64::from(offset) * 1000;

@@ -9,14 +9,15 @@ const WARNING: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the
                        probes, set admin.enableServer=true and oxkeeper.admin.requireAuth=true \
                        instead";
 
-/// `replaced` is the running release. If it is unknown, `oxkeeper.compatibleWith` stands for it.
+/// Returns a warning if Oxkeeper would open an AdminServer that ZooKeeper kept closed. `replaced`
+/// is the running release. If it is unknown, `oxkeeper.compatibleWith` is used instead.
 pub(super) fn warning(config: &ServerConfig, replaced: Option<Release>) -> Option<&'static str> {
     let is_off_by_default = match replaced {
         Some(release) => release >= Release(3, 10, 0),
         None => config.compatible_with >= Some(ZooKeeperVersion::V3_10),
     };
 
-    // Neither `admin.serverPort` nor any other value enables it in 3.10.
+    // In 3.10, only `admin.enableServer=true` enables the AdminServer; `admin.serverPort` does not.
     let value = config.properties.0.get("zookeeper.admin.enableServer");
     let is_requested = value.is_some_and(|value| value.eq_ignore_ascii_case("true"));
 

@@ -62,6 +62,7 @@ fn check_directory(
 
     let lock = directory.join(names::LOCK);
     match lock.exists().then(|| RealDisk.lock(&lock)) {
+        // Another process holds the lock.
         Some(Ok(None)) => {
             let text = format!("{} is in use by a running server", directory.display());
             match replaced.filter(|process| process.has_open(&lock)) {
@@ -117,13 +118,16 @@ pub(super) fn check_first_snapshot(
     }
 }
 
-/// Returns whether a server has the files open. Its process may be invisible to this one.
+/// Returns whether a server holds the directory lock or writes the logs. This also detects a server
+/// whose process is not visible to this one.
 pub(super) fn is_in_use(data_dirs: &Directories) -> bool {
     let lock = data_dirs.snapshots().join(names::LOCK);
     let is_locked = lock.exists() && matches!(RealDisk.lock(&lock), Ok(None));
     is_locked || check_no_log_writer(data_dirs).is_err()
 }
 
+/// Verifies the newest usable snapshot and all transaction logs. A corrupt log is only a warning if
+/// recovery does not need it.
 pub(super) fn check_files(
     report: &mut Report,
     data_dirs: &Directories,
@@ -162,7 +166,8 @@ fn check_snapshots(
     data_dirs: &Directories,
     is_running: bool,
 ) -> Result<Option<Zxid>, Failure> {
-    // A second tree could exceed the memory limit that this process shares with the server.
+    // A full verification builds the tree in memory. Beside a running server, that second tree
+    // could exceed a memory limit that both processes share, so the file is only streamed.
     let verify = if is_running { snapshot::verify_streaming } else { snapshot::verify };
 
     let directory = data_dirs.snapshots();

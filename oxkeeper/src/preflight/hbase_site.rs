@@ -4,10 +4,11 @@ use super::running::Entries;
 use oxkeeper_java_text::encoding;
 use roxmltree::{Document, Node, ParsingOptions};
 
-/// With this key, HBase logs the server in without a JAAS file. It is returned among the options.
+/// If this key is set, HBase authenticates the server with a keytab and without a JAAS file. The
+/// key is returned among the options, although it is not one of zoo.cfg.
 pub(super) const KEYTAB: &str = "hbase.zookeeper.server.keytab.file";
 const OPTION_PREFIX: &str = "hbase.zookeeper.property.";
-/// Hadoop's limit for one value.
+/// Hadoop's limit on the number of `${name}` substitutions in one value.
 const MAX_SUBSTITUTIONS: usize = 20;
 /// From hbase-default.xml, and the JVM's temporary directory.
 const DEFAULTS: [(&str, &str); 8] = [
@@ -22,13 +23,14 @@ const DEFAULTS: [(&str, &str); 8] = [
 ];
 
 pub(super) struct Site {
-    /// With the keys of zoo.cfg.
+    /// The ZooKeeper options, under the keys that they have in zoo.cfg.
     pub options: Entries,
-    /// What could not be interpreted.
+    /// A message for each part of the file that could not be interpreted.
     pub gaps: Vec<String>,
 }
 
-/// `properties` and `environment` are those of the JVM, for `${name}` and `${env.NAME}`.
+/// Parses hbase-site.xml. `properties` and `environment` are those of the JVM; they supply the
+/// values of `${name}` and `${env.NAME}`.
 ///
 /// # Errors
 /// The file is not XML. The message quotes none of its content.
@@ -85,6 +87,7 @@ fn field(property: Node<'_, '_>, name: &str) -> Option<String> {
     Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
+/// Expands each `${name}`. Returns `None` if one cannot be resolved within `MAX_SUBSTITUTIONS`.
 fn substitute<'a>(value: &str, variable: impl Fn(&str) -> Option<&'a String>) -> Option<String> {
     let mut value = value.to_owned();
     for _ in 0..MAX_SUBSTITUTIONS {

@@ -24,7 +24,7 @@ const FLAG_VARIABLES: &[&str] = &[
     "KAFKA_JMX_OPTS",
     "EXTRA_ARGS",
 ];
-/// Variables of those scripts that have a meaning by themselves.
+/// Variables of the same scripts that hold a single setting instead of JVM flags.
 const OTHER_VARIABLES: &[&str] = &["JMXPORT", "JMX_PORT", "ZOOMAIN"];
 
 const ZOOKEEPER_PACKAGE: &str = "org.apache.zookeeper.";
@@ -67,7 +67,8 @@ pub(super) fn warnings(
     warnings
 }
 
-/// A JVM that prefers IPv6 also listens on it, and does not fall back to IPv4 when it connects.
+/// Warns about `java.net.preferIPv6Addresses`. A JVM with this property listens on IPv6 and
+/// connects only over IPv6, whereas Oxkeeper applies it only to outgoing connections.
 fn ipv6_warning(Source { origin, arguments }: &Source) -> Option<String> {
     const FLAG: &str = "-Djava.net.preferIPv6Addresses=";
     let value = arguments.iter().rev().find_map(|argument| argument.strip_prefix(FLAG))?;
@@ -132,7 +133,8 @@ fn ignored_setting(argument: &str) -> Option<(String, &'static str)> {
     Some((argument.to_owned(), reason))
 }
 
-/// Scripts also put flags before the main class, and build a value from its earlier one.
+/// Whether a value names a class outside ZooKeeper's package. A value that starts with `-` or `$`
+/// is no class name: scripts also put flags into `ZOOMAIN`, and refer to its earlier value.
 fn is_custom_class(value: &str) -> bool {
     !value.starts_with(['-', '$']) && !value.starts_with(ZOOKEEPER_PACKAGE)
 }
@@ -143,7 +145,8 @@ fn is_ignored_class(option: &str) -> bool {
         .is_some_and(|row| matches!((row.kind, row.status), (Kind::Class, Status::Ignored(_))))
 }
 
-/// ZooKeeper makes the property `zookeeper.<key>` of each key that names a class.
+/// Returns the entries of zoo.cfg as `-Dzookeeper.<key>` flags, since ZooKeeper turns the keys that
+/// name a class into such properties.
 fn from_zoo_cfg(zoo_cfg: &Path) -> Source {
     let entries = fs::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
     let arguments = entries.iter().flatten().map(|entry| {
@@ -175,8 +178,8 @@ fn scripts_of(zoo_cfg: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the tokens of a script that sets variables, without running it. A flag counts by itself,
-/// also directly behind the name of its variable.
+/// Splits a script that sets variables into tokens, without running it. In `NAME=-flag`, only the
+/// flag is kept. Comments and `CLIENT_JVMFLAGS` are skipped.
 fn script_arguments(text: &str) -> Vec<String> {
     let text = text.replace("\\\n", " ").replace(['"', '\'', '\u{feff}'], "");
     let lines = text.lines().filter(|line| !line.contains("CLIENT_JVMFLAGS="));
@@ -189,7 +192,8 @@ fn script_arguments(text: &str) -> Vec<String> {
     arguments.map(flag).collect()
 }
 
-/// The process also shows what a systemd unit or a wrapper script has added.
+/// Returns the flags of the running process, which include any that a systemd unit or a wrapper
+/// script has added.
 fn from_running_server(running: &RunningServer) -> Source {
     let mut arguments = running.flags.clone();
     arguments.extend(running.custom_class.iter().map(|class| format!("ZOOMAIN={class}")));

@@ -3,7 +3,7 @@
 use super::running::Entries;
 use oxkeeper_config::ServerConfig;
 
-/// In the order of the values in [`warnings`].
+/// The options that are compared. [`warnings`] lists its own values in the same order.
 pub(super) const KEYS: [&str; 4] =
     ["minSessionTimeout", "maxSessionTimeout", "maxClientCnxns", "maxCnxns"];
 
@@ -24,8 +24,9 @@ pub(super) fn with_defaults(mut options: Entries) -> Entries {
     options
 }
 
-/// Returns a warning for each limit that is higher on one of these named servers. It names the
-/// last one with the highest value.
+/// Returns a warning for each limit that is higher on a running server than in `config`. `servers`
+/// has the name and the options of each server. The warning names the server with the highest
+/// value, or the last of several such servers.
 pub(super) fn warnings(config: &ServerConfig, servers: &[(String, Entries)]) -> Vec<String> {
     let clients = &config.clients;
     let own_values: [i64; 4] = [

@@ -11,7 +11,8 @@ pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
         let mut appenders = fs::read(&file)
             .map(|text| custom_appenders(&String::from_utf8_lossy(&text)))
             .unwrap_or_default();
-        // zkServer.sh passes this one on.
+        // Skip appenders that `-Dzookeeper.root.logger` names too, since Oxkeeper reads that
+        // property.
         appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
         if !appenders.is_empty() {
             report.warn(&format!(
@@ -39,8 +40,8 @@ fn custom_appenders(text: &str) -> Vec<String> {
         rest = comment.split_once("-->").map_or("", |(_, remainder)| remainder);
     }
 
-    // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has
-    // an effect here, too.
+    // log4j.properties: the root logger has a level, then the appenders. A `${...}` variable is
+    // dropped below: it stands for `zookeeper.root.logger`, which Oxkeeper reads too.
     let loggers = text
         .lines()
         .filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='));

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs as _};
 
 const ALL_ADDRESSES: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
-/// Returns the ports of this configuration that only the replaced server keeps it from binding.
+/// Returns the ports of this configuration that are in use now, but only by the server to be
+/// replaced. They will be free once that server has stopped.
 pub(super) fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16> {
     let wanted = listen_addresses(config);
     let is_in_the_way = |listener: &&Listener| {

@@ -1,5 +1,7 @@
 //! Reports the settings of the running server that the new configuration would lose, and what
 //! could not be compared. Only limits are shown with their values, since others may be secrets.
+//!
+//! A gap is a part of the running server's configuration that could not be read or interpreted.
 
 use super::running::{Entries, RunningServer, parse_zoo_cfg};
 use super::{Report, hbase_site, limits};
@@ -42,7 +44,8 @@ pub(super) fn check(
         report.warn(&warning);
     }
 
-    // The server to be replaced comes last. Without one, any other member is a guide.
+    // If the server to be replaced was found, it is last in `servers`, and its limits must be
+    // known. Otherwise the limits of any other member are enough.
     let skipped = if running.is_some() || is_responding { servers.len() - 1 } else { 0 };
     let lacks_limits = |(_, options): &(_, Entries)| !options.contains_key("maxSessionTimeout");
     if !servers.is_empty() && servers[skipped..].iter().all(lacks_limits) {
@@ -164,13 +167,15 @@ pub(super) fn settings(properties: &Entries, mut options: Entries) -> Entries {
     merged
 }
 
+/// Whether `check_process` compares this option. `old` has the settings of the running server.
 fn is_compared(row: &OptionRow, config: &ServerConfig, old: &Entries) -> bool {
     let root_logger = old.get("root.logger").map_or("", String::as_str);
     match row.name {
         name if limits::KEYS.contains(&name) => false,
         // The ensemble checks compare the membership.
         "server.*" | "group*" | "weight*" | "dynamicConfigFile" => false,
-        // ZooKeeper's scripts define these for every server.
+        // ZooKeeper's scripts define the logging properties for every server, so they are compared
+        // only if the server logs to a file or has a non-default root logger.
         "log.dir" | "log.file" => root_logger.contains("ROLLINGFILE"),
         "root.logger" => root_logger != "INFO,CONSOLE",
         _ => match row.status {

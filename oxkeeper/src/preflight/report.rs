@@ -39,6 +39,7 @@ impl Report {
     }
 }
 
+/// Converts an exit code of the server to one of this tool.
 pub(super) fn code_of(exit_code: i32) -> u8 {
     u8::try_from(exit_code).unwrap_or(EXIT_UNEXPECTED_ERROR)
 }

@@ -16,7 +16,8 @@ use oxkeeper_config::args::Request;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::path::Path;
 
-/// `running` is the release of the ZooKeeper server to be replaced, if there is one.
+/// Returns a warning for each obstacle to a rollback. `running` is the release of the ZooKeeper
+/// server to be replaced, if there is one.
 pub(super) fn warnings(
     request: &Request,
     config: &ServerConfig,
@@ -66,7 +67,8 @@ impl Rollback<'_> {
     }
 }
 
-/// The configuration has been loaded, so the file was readable a moment ago.
+/// Reads the entries of a configuration file. Errors are ignored, since the same file has just been
+/// loaded successfully.
 fn read_entries(file: &Path) -> Entries {
     std::fs::read(file).ok().and_then(|bytes| parse_zoo_cfg(&bytes)).unwrap_or_default()
 }

@@ -14,7 +14,8 @@ use std::{fmt, fs, io};
 
 /// The main class of a ZooKeeper server that HBase manages.
 const HQUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
-/// Any process can name any file, so larger ones are not read.
+/// The size limit for files that another process names in its arguments. That process is not
+/// trusted, and could name a file of any size.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// The start time of a process is derived from the boot time, which is in whole seconds.
 const START_TIME_TOLERANCE: Duration = Duration::from_millis(1100);
@@ -34,8 +35,8 @@ pub(super) struct RunningServer {
     pub options: Option<Entries>,
     /// What could not be read, and why.
     pub gaps: Vec<String>,
-    /// Whether it has the same zoo.cfg or data. One that only has the same client port may be
-    /// another server, with which the new one would collide.
+    /// Whether the process has the same zoo.cfg or dataDir as the checked configuration. A process
+    /// that only has the same client port may be another server, which keeps running.
     is_identified: bool,
 }
 
@@ -119,6 +120,7 @@ impl RunningServer {
         if first == "server" || SERVER_CLASSES.contains(&first.as_str()) {
             operands.remove(0);
         } else if is_java && first != HQUORUM_PEER {
+            // An unknown main class counts as a server only if its last argument is this zoo.cfg.
             let file = operands.pop().filter(|file| server.is_same_file(file, zoo_cfg))?;
             server.custom_class = operands.pop();
             operands = vec![file];
@@ -169,6 +171,8 @@ impl RunningServer {
             self.expand(split_flags(name, environment.get(name).map_or("", String::as_str)))
         };
         let [tool, launcher, overriding] = jvm::VARIABLES.map(&mut flags_in);
+        // The scripts have already put these variables on a JVM's command line. Oxkeeper reads them
+        // itself.
         let script_flags = match is_java {
             true => Vec::new(),
             false => ["SERVER_JVMFLAGS", "JVMFLAGS"].map(flags_in).concat(),

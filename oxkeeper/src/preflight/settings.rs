@@ -86,11 +86,13 @@ const HOSTNAME_VERIFICATION: ChangedDefault = ChangedDefault {
     is_configured: |config| !skips_hostname_verification(config),
 };
 
-/// Reports what this configuration needs beside, or in place of, this release.
+/// Reports the settings that this configuration needs in order to run in an ensemble with this
+/// ZooKeeper build, or to replace it.
 pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
     match missing_option(config, build.release) {
         Some(text) if config.ensemble.is_some() => report.fail(EXIT_UNEXPECTED_ERROR, &text),
-        // Nothing has to follow a standalone server, so only a rollback depends on the option.
+        // A standalone server has no ZooKeeper peers that must read its transactions, so the option
+        // matters only for a rollback.
         Some(text) => report.warn(&text),
         None => {}
     }
@@ -99,6 +101,7 @@ pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
     }
 }
 
+/// Returns a message if `oxkeeper.compatibleWith` is unset or too new for this release.
 fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
     let needed = release.compatible_with_value().filter(|version| *version < UNRESTRICTED)?;
     config.compatible_with.is_none_or(|set| set > needed).then(|| {

@@ -102,7 +102,8 @@ fn addresses(
             ));
         };
 
-        // The name that was given may be a load balancer's, but it is known to work.
+        // For the queried server itself, keep the address that the user gave. It may belong to a
+        // load balancer, but it is known to work.
         if *own_id == Some(id) {
             found.push((Some(id), queried.clone()));
             continue;
@@ -124,7 +125,8 @@ fn addresses(
         }
     }
 
-    // A removed server still serves clients, although no line leads to it.
+    // Add the queried server if no line may have led to it: it was removed from the ensemble but
+    // still serves clients, or its id is unknown and the search was incomplete.
     let is_removed = own_id.is_some_and(|id| !members.contains_key(&id));
     if is_removed || (own_id.is_none() && (found.is_empty() || !problems.is_empty())) {
         found.push((*own_id, queried));
@@ -142,7 +144,8 @@ pub(super) fn client_address(
 ) -> Result<Address, String> {
     let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     let is_loopback = |host: &str| resolve(host).first().is_some_and(IpAddr::is_loopback);
-    // Such hosts mean the machine of the server that lists them.
+    // A wildcard, or a loopback address in the line of a remote server, means the machine of the
+    // server that lists it.
     let reachable = |host: &str| {
         let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&queried.host));
         if is_relative { queried.host.clone() } else { host.to_owned() }

@@ -40,7 +40,8 @@ impl Responses {
             hlth: None,
         });
 
-        // `hlth` comes last: while a member times out, its leader has time to notice the silence.
+        // Send `hlth` only after every `srvr` has finished. If a member hangs, its leader can
+        // notice that while our `srvr` times out, and then reports it in `hlth`.
         let healths = in_parallel(&all, |it| query_health(&it.address, &it.srvr, timeout));
         for (responses, hlth) in all.iter_mut().zip(healths) {
             responses.hlth = hlth;
@@ -79,7 +80,8 @@ fn query_health(
     srvr: &Result<String, Failure>,
     timeout: Duration,
 ) -> Option<String> {
-    // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
+    // ZooKeeper does not know `hlth`, so it is sent only to Oxkeeper. A server that is not serving
+    // does not report its version, so it may be Oxkeeper.
     let srvr = Srvr(srvr.as_ref().ok()?);
     let may_be_oxkeeper = srvr.is_oxkeeper() || srvr.is_not_serving();
     may_be_oxkeeper.then(|| send_command(address, "hlth", timeout).ok()).flatten()

@@ -4,6 +4,8 @@
 //! The difficulty is matching a queried server to another's `server.N` lines. Names are not enough,
 //! because unrelated container ensembles all use `zoo1` to `zoo3`. Hosts are therefore compared by
 //! address, and ambiguous cases are not reported.
+//!
+//! The `lister` is the server whose `server.N` lines are being searched for another server.
 
 use super::view::{Role, ServerLine, ServerView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +67,8 @@ pub(super) fn conflicts(
     views: &[ServerView],
     resolve: &dyn Fn(&str) -> Vec<IpAddr>,
 ) -> Vec<Conflict> {
-    // A ZooKeeper leader beside Oxkeeper followers is not suspect, yet it may not be their leader.
+    // A ZooKeeper leader does not report its id in `srvr`, so `is_suspected` cannot see whether it
+    // is the leader that the Oxkeeper followers name. Compare the lines in that case too.
     let has_unnamed_leader = views.iter().any(|it| it.role == Role::Leader && it.id.is_none())
         && views.iter().any(|it| reported_leader(it).is_some());
     if !is_suspected(views) && !has_unnamed_leader {
@@ -88,7 +91,9 @@ pub(super) fn conflicts(
     found
 }
 
-/// ZooKeeper 3.4 and standalone servers list no members, so the data directory has to decide.
+/// Returns a conflict if `server` runs standalone on a member's data directory, while another
+/// possible member is serving. This covers ZooKeeper 3.4 and standalone servers, which list no
+/// members.
 fn unlisted_conflict(views: &[ServerView], server: &ServerView) -> Option<Conflict> {
     let other = views.iter().find(|other| {
         server.has_member_files
@@ -99,6 +104,7 @@ fn unlisted_conflict(views: &[ServerView], server: &ServerView) -> Option<Confli
     Some(Conflict::MemberFiles { other: other.name(), server: server.name() })
 }
 
+/// Whether two conflicts describe the same split brain, so that only one is reported.
 fn is_same_split(a: &Conflict, b: &Conflict) -> bool {
     match (a, b) {
         (Conflict::Standalone { server: a, .. }, Conflict::Standalone { server: b, .. }) => a == b,
@@ -149,7 +155,8 @@ impl<'a> Servers<'a> {
         });
         let [first, second] = &leaders;
 
-        // Leaders on one machine may have no known ids, but one server has only one list.
+        // Leaders on one machine may have no known ids. But two leaders with different lists of
+        // members cannot be the same server.
         let are_two_leaders = [lister.role, other.role] == [Role::Leader; 2]
             && !other.members.is_empty()
             && !lister.members.keys().eq(other.members.keys());
@@ -242,11 +249,13 @@ impl<'a> Servers<'a> {
         is_at(&line.host) || client.is_some_and(|host| is_at(host))
     }
 
+    /// Whether two hosts share an IP address other than a loopback or wildcard address.
     fn is_same_network_host(&self, a: &str, b: &str) -> bool {
         let is_global = |ip: &&IpAddr| !ip.is_loopback() && !ip.is_unspecified();
         self.addresses_of(a).iter().filter(is_global).any(|ip| self.addresses_of(b).contains(ip))
     }
 
+    /// Whether two hosts share any IP address.
     fn overlap(&self, a: &str, b: &str) -> bool {
         self.addresses_of(a).iter().any(|ip| self.addresses_of(b).contains(ip))
     }

@@ -1,7 +1,7 @@
 //! Aligns the table of `status`. Unlike the tables of `top`, it ignores the width of the terminal,
 //! so that nothing is truncated.
 
-/// Blanks between two columns.
+/// The number of spaces between two columns.
 const GAP: usize = 2;
 
 /// Returns a line for each row, with all cells aligned left. Rows may differ in length.

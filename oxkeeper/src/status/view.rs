@@ -41,7 +41,7 @@ pub(super) struct ServerView {
     /// Where it was queried.
     pub address: Address,
     pub role: Role,
-    /// Whether its zxid has an epoch, as on a member's data or on a restored copy of them.
+    /// Whether its zxid has an epoch above 0, which suggests that its data comes from an ensemble.
     pub has_epoch: bool,
     /// Whether it reports that it runs standalone on a member's data directory.
     pub has_member_files: bool,
@@ -152,7 +152,8 @@ pub(super) fn resolve(host: &str) -> Vec<IpAddr> {
     addresses
 }
 
-/// Whether the route to an address starts at that address. Connecting a UDP socket sends nothing.
+/// Whether an address belongs to this machine, which is the case if the kernel chooses it as the
+/// source address for reaching it. Connecting a UDP socket sends nothing, so the port is arbitrary.
 fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((if ip.is_ipv4() { "0.0.0.0" } else { "::" }, 0))
         .and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()))

@@ -10,8 +10,8 @@ use oxkeeper_monitor::health::Kind;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Two responses of one leader differ by less than this in the time at which it began to serve. It
-/// converts that time between two clocks for each response.
+/// The tolerance for comparing the time at which a leader began to serve. The leader converts that
+/// time between two clocks for each response, so two of its responses may differ slightly.
 const MAX_START_JITTER_MS: u64 = 100;
 
 /// A server's place in its ensemble. `None` is unknown.
@@ -32,7 +32,8 @@ pub(super) enum FaultTolerance {
     },
     /// All servers are standalone.
     NoEnsemble,
-    /// With the reason. No reason has the word "leader", which scripts search for to find its row.
+    /// The tolerance is unknown for this reason. The text must not contain "leader", because
+    /// scripts search the output for that word to find the leader's row.
     Unknown(&'static str),
 }
 
@@ -75,7 +76,7 @@ impl<'a> Voters<'a> {
     pub(super) fn new(servers: &'a [Responses]) -> Self {
         let mut leaders: Vec<(&Responses, Option<Health>)> = Vec::new();
         for server in servers {
-            // `hlth` is the later response.
+            // Prefer the role in `hlth`, which was queried after `srvr` and so is more recent.
             let health = server.health();
             let role = health.as_ref().map_or(server.mode(), |health| Some(&health.role));
             if server.mode().is_none() || role != Some("leader") {
@@ -117,7 +118,9 @@ impl<'a> Voters<'a> {
             Err(reason) => return FaultTolerance::Unknown(reason),
         };
 
-        // The leader notices a paused process only after seconds, and a full disk only on a write.
+        // The leader notices a paused follower only after seconds, and a full disk only on a write.
+        // So voters that have failed our own query are not counted, even if it lists them as in
+        // sync.
         let failed = self.servers.iter().filter(|server| !server.is_ok());
         let failed: Vec<i64> = failed.filter_map(|it| Some(self.find_leader(it)?.1)).collect();
 
@@ -168,7 +171,8 @@ impl<'a> Voters<'a> {
     }
 }
 
-/// Release 0.5.0 has no `sid`, and tells its id only while it is a member.
+/// Returns a server's id. Oxkeeper 0.5.0 has no `sid` field, so its id is known only while it is in
+/// its own list of members.
 fn own_id(health: &Health) -> Option<i64> {
     health.sid.or_else(|| health.members.iter().find(|it| it.is_self).map(|it| it.sid))
 }

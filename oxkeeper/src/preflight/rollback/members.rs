@@ -16,7 +16,8 @@ pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     reasons
 }
 
-/// ZooKeeper parses the lines of all members, and those of a standalone server.
+/// Checks the syntax of all `server.N` lines. ZooKeeper parses every line, even when it runs
+/// standalone.
 fn check_lines(rollback: &Rollback<'_>) -> Vec<String> {
     let dynamic = rollback.get("dynamicConfigFile").map(|file| read_entries(file.as_ref()));
     let entries = dynamic.as_ref().unwrap_or(&rollback.settings);
@@ -73,7 +74,8 @@ fn check_3_4(rollback: &Rollback<'_>) -> Vec<String> {
         reasons.push("does not start without clientPort: add it to zoo.cfg".to_owned());
     }
 
-    // It compares the two limits before it replaces -1 by their defaults.
+    // ZooKeeper 3.4 compares the two timeouts before it replaces -1 by their defaults, so a minimum
+    // alone is greater than the unset maximum.
     let is_set = |option| rollback.get(option).is_some_and(|text| !text.starts_with('-'));
     if is_set("minSessionTimeout") && !is_set("maxSessionTimeout") {
         reasons.push(format!(
@@ -93,7 +95,8 @@ fn check_3_4(rollback: &Rollback<'_>) -> Vec<String> {
     reasons
 }
 
-/// Oxkeeper lets `secureClientPort` override the TLS address in its own line.
+/// Checks that `secureClientPort` agrees with the TLS address in this server's `server.N` line.
+/// Oxkeeper lets the option override the line, but ZooKeeper 3.10 rejects a difference.
 fn check_secure_address(rollback: &Rollback<'_>) -> Option<String> {
     rollback.get("secureClientPort")?;
     let address = rollback.config.security.secure_client_address?;

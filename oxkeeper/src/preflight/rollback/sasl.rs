@@ -50,7 +50,7 @@ fn syntax_remedy(bytes: &[u8]) -> Option<&'static str> {
         return Some("save it as UTF-8 without a byte order mark");
     }
 
-    // Java skips everything in a block comment.
+    // Java does not accept `#` comments, but a `#` inside a block comment is harmless.
     let text = String::from_utf8_lossy(bytes);
     let code = text.split("*/").flat_map(|part| part.split("/*").next());
     let has_hash = code.flat_map(str::lines).any(|line| line.trim_start().starts_with('#'));

@@ -72,7 +72,8 @@ fn check_factory(rollback: &Rollback<'_>, port: &str) -> Option<String> {
     rollback.uses_nio().then_some(reason)
 }
 
-/// From 3.7, ZooKeeper loads its providers before port unification adds the one for certificates.
+/// Whether ZooKeeper would have no provider to authenticate client certificates. Port unification
+/// adds the X.509 provider automatically, but from 3.7 only after the providers have been loaded.
 fn lacks_x509_provider(rollback: &Rollback<'_>) -> bool {
     let mut providers =
         rollback.settings.iter().filter(|(key, _)| key.starts_with("authProvider."));
@@ -81,7 +82,8 @@ fn lacks_x509_provider(rollback: &Rollback<'_>) -> bool {
         && !providers.any(|(_, class)| class == X509_PROVIDER)
 }
 
-/// Oxkeeper trims the names in these lists, and skips unknown ones. Java does neither.
+/// Checks the lists of protocols and cipher suites. Oxkeeper trims the names and skips unknown
+/// ones, but Java does neither.
 fn check_lists(rollback: &Rollback<'_>, prefix: &str) -> Vec<String> {
     let check = |list: &str, is_known: fn(&str) -> bool| {
         let option = format!("{prefix}{list}");
@@ -125,7 +127,8 @@ fn check_tls_1_3(rollback: &Rollback<'_>, prefix: &str) -> Option<String> {
     })
 }
 
-/// `role_stores` are the stores for one role that these connections use if they are set.
+/// Checks the key store and the trust store under `prefix`. `role_stores` are additional stores for
+/// only the client or the server side of a connection, which ZooKeeper reads from 3.10.
 fn check_stores(rollback: &Rollback<'_>, prefix: &str, role_stores: &[&str]) -> Vec<String> {
     let mut reasons = Vec::new();
     for name in ["keyStore", "trustStore"].iter().chain(role_stores) {

@@ -17,7 +17,7 @@ const WATCH_MANAGERS: [&str; 2] = [
 /// What ZooKeeper requires of a value.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// A text that is no number means the default.
+    /// The value must be at least this number. ZooKeeper uses the default if it is not a number.
     AtLeast(i32),
     NotEmpty,
     /// One of these classes, or one from another jar.
@@ -32,7 +32,8 @@ enum Reader {
     Nio,
 }
 
-/// Each option, with the first version that has the rule.
+/// Each entry has an option, the first version that enforces the rule, the servers that read the
+/// option, and the rule.
 const RULES: &[(&str, ZooKeeperVersion, Reader, Rule)] = &[
     ("serverCnxnFactory", V3_4, Reader::All, Rule::Class([NIO_FACTORY, NETTY_FACTORY])),
     ("watchManagerName", V3_6, Reader::All, Rule::Class(WATCH_MANAGERS)),
