@@ -261,7 +261,7 @@ impl Request {
     #[must_use]
     pub fn kerberos_property(&self, name: &str) -> Option<&str> {
         let names = [rows::KRB5_CONF.name, rows::KRB5_REALM.name, rows::KRB5_KDC.name];
-        self.definition(name).filter(|_| names.contains(&name))
+        if names.contains(&name) { self.definition(name) } else { None }
     }
 
     /// Returns the value of the last definition of `key`.
@@ -355,7 +355,10 @@ pub fn parse(
             flag if flag.starts_with(CONFIG_PREFIX) => {
                 files.push(flag[CONFIG_PREFIX.len()..].to_owned());
             }
-            flag if jvm::takes_value(flag) => drop(arguments.next()),
+            flag if jvm::takes_value(flag) => {
+                // Skip the value of a JVM flag such as `-cp`.
+                arguments.next();
+            }
             flag if is_jvm_flag(flag) || is_unexpanded_variable(flag) => {
                 request.add_jvm_flags(&[argument], COMMAND_LINE);
             }
