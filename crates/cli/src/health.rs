@@ -77,11 +77,11 @@ fn printable(text: &str) -> String {
 pub fn lines<'a>(
     reported: impl Iterator<Item = (&'a str, &'a Finding)>,
 ) -> Vec<(&'a Finding, String)> {
-    let mut quoted: Vec<(&Finding, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(&Finding, Vec<&str>)> = Vec::new();
     for (server, finding) in reported {
-        match quoted.iter_mut().find(|(known, _)| known.what == finding.what) {
+        match groups.iter_mut().find(|(known, _)| known.what == finding.what) {
             Some((_, servers)) => servers.push(server),
-            None => quoted.push((finding, vec![server])),
+            None => groups.push((finding, vec![server])),
         }
     }
 
@@ -90,7 +90,7 @@ pub fn lines<'a>(
         let age = duration::coarse(finding.age.as_millis() as u64);
         (finding, format!("{what}, for {age} ({}): {remedy} [{kind}]", servers.join(", ")))
     };
-    quoted.into_iter().map(line).collect()
+    groups.into_iter().map(line).collect()
 }
 
 /// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds. The server writes the average as
