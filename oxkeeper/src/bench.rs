@@ -53,6 +53,11 @@ const KINDS: &[(&str, SendRequest)] =
         ("create, delete", |target, session, number| target.create_or_delete(session, number)),
     ];
 
+/// The version that makes a write or a delete unconditional.
+const ANY_VERSION: i32 = -1;
+/// The TTL argument for a znode that has no TTL.
+const NO_TTL: i64 = -1;
+
 type Submitted = Result<Pending, Error>;
 
 /// Sends a request, given the index of the session and the number of the request.
@@ -79,7 +84,7 @@ impl Target<'_> {
         self.session.send(&Operation::SetData {
             path: self.path(number),
             data: Some(self.data),
-            version: -1,
+            version: ANY_VERSION,
         })
     }
 
@@ -99,13 +104,13 @@ fn create(session: &ZooKeeper, path: &str, data: &[u8]) -> Submitted {
         data: Some(data),
         acl: Some(AclRef::OPEN),
         mode: CreateMode::EPHEMERAL,
-        ttl_ms: -1,
+        ttl_ms: NO_TTL,
         with_stat: false,
     })
 }
 
 fn delete(session: &ZooKeeper, path: &str) -> Submitted {
-    session.send(&Operation::Delete { path: path.as_bytes(), version: -1 })
+    session.send(&Operation::Delete { path: path.as_bytes(), version: ANY_VERSION })
 }
 
 /// Results of one kind of request.
@@ -129,10 +134,10 @@ pub(crate) fn run(load: &Workload) -> Result<u8, Failure> {
         |what: &'static str| move |error: Error| Failure::unexpected(format!("{what}: {error}"));
 
     // Servers before 3.5.3 have no containers.
-    let created = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, -1);
+    let created = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, NO_TTL);
     let created = match created {
         Err(error) if error.code() == ErrorCode::UNIMPLEMENTED => {
-            owner.create(&parent, None, &Acl::open(), CreateMode::PERSISTENT, -1)
+            owner.create(&parent, None, &Acl::open(), CreateMode::PERSISTENT, NO_TTL)
         }
         created => created,
     };
@@ -148,8 +153,8 @@ pub(crate) fn run(load: &Workload) -> Result<u8, Failure> {
 
     // Any znodes that "create, delete" has left are ephemeral, and `measure` has closed their
     // sessions. So only `paths` and the parent remain to be deleted.
-    let removed =
-        send_all(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
+    let removed = send_all(&paths, |path| delete(&owner, path))
+        .and_then(|()| owner.delete(&parent, ANY_VERSION));
     owner.close();
 
     let errors = measured?;

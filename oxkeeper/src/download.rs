@@ -133,7 +133,9 @@ impl<'a> Client<'a> {
                     Ok(saved) => return Ok(saved),
                     Err(AttemptError { reason, is_transient }) => {
                         eprintln!("{server}: {}", oxkeeper_cli::escape_controls(&reason));
-                        servers.extend(is_transient.then_some(server));
+                        if is_transient {
+                            servers.push(server);
+                        }
                     }
                 }
             }
@@ -190,6 +192,7 @@ impl<'a> Client<'a> {
             "Saved {}: zxid {}, {} nodes, from {server}",
             self.directory.join(saved.entry.name()).display(),
             state.zxid,
+            // `node_count` counts the root twice, as in Java.
             state.tree.node_count() - 1
         );
         Ok(saved)

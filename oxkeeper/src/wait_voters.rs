@@ -101,9 +101,9 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
         reports.sort_by_key(|report| report.address);
 
         if is_down {
-            let needed =
+            let required_polls =
                 if last_status.is_empty() { OUTAGE_POLLS } else { OUTAGE_POLLS_WHILE_SHRINKING };
-            if outage_polls >= needed {
+            if outage_polls >= required_polls {
                 say!("Not waiting: every server answers that it is not serving");
                 return Ok(0);
             }

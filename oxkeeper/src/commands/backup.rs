@@ -65,7 +65,9 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
                 eprintln!("{note}");
             }
         }
-        if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
+        if let Some(retain) = retain
+            && !pass.snapshots.is_empty()
+        {
             backup_directory.retain(retain, &LocalZone::new())?;
         }
 
@@ -92,7 +94,8 @@ fn print_pass(pass: &backup::Pass) -> io::Result<()> {
 
 pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
     let target = server_directories(matches, "to")?;
-    if let Some(to) = target.as_ref().filter(|_| matches.get_flag("if-empty"))
+    if let Some(to) = &target
+        && matches.get_flag("if-empty")
         && restore::has_data(to)?
     {
         say!("Restore skipped: {} already contains data", to.data.display());
@@ -124,6 +127,7 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
         "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
          digests verified",
         restored.zxid,
+        // `node_count` counts the root twice, as in Java.
         restored.tree.node_count() - 1,
         restored.tree.session_count(),
         restored.tree.digest(),

@@ -127,7 +127,8 @@ fn strip_version_dir(argument: &Path) -> Result<PathBuf, Failure> {
 
     let is_version =
         argument.ends_with(VERSION_DIRECTORY) && !argument.join(VERSION_DIRECTORY).exists();
-    Ok(argument.parent().filter(|_| is_version).unwrap_or(argument).to_owned())
+    let directory = if is_version { argument.parent().unwrap_or(argument) } else { argument };
+    Ok(directory.to_owned())
 }
 
 /// Returns the `version-2` of a directory, or the directory itself if files were copied into it.

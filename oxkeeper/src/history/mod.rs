@@ -210,7 +210,9 @@ impl Search<'_> {
         newest: Option<Zxid>,
     ) -> Result<Vec<String>, Failure> {
         let mut remarks = Vec::new();
-        if let Some(session) = query.session.filter(|_| !has_session) {
+        if let Some(session) = query.session
+            && !has_session
+        {
             let open_in = self.history.last_snapshot_with(session);
             match open_in.map_err(|error| self.failure(&error.to_string()))? {
                 Some(zxid) => remarks.push(format!(

@@ -77,7 +77,8 @@ impl<'a, W: Write> Table<'a, W> {
 
         let time = &self.time.1;
         let who = &self.who.1;
-        if !std::mem::replace(&mut self.has_heading, true) {
+        if !self.has_heading {
+            self.has_heading = true;
             writeln!(
                 self.out,
                 "{:1$}  {2:ZXID$}  {3:OPERATION$}  {4:SESSION$}  {5:CLIENT$}  {6:>SIZE$}  PATH",
@@ -112,8 +113,9 @@ impl<'a, W: Write> Table<'a, W> {
             remarks => writeln!(self.out, "  ({})", escape_line(remarks)),
         }?;
 
-        if let Some(after) =
-            event.after.as_ref().filter(|_| self.shows_data && event.size.is_some())
+        if let Some(after) = &event.after
+            && self.shows_data
+            && event.size.is_some()
         {
             self.data('|', &after.data)?;
         }

@@ -62,7 +62,7 @@ impl RunningServer {
         let servers = processes.filter_map(|process| Self::inspect(process, zoo_cfg));
         let matches =
             servers.filter_map(|server| Some((server.compare(zoo_cfg, config.as_ref())?, server)));
-        let (evidence, server) = matches.min_by(|one, other| one.0.cmp(&other.0))?;
+        let (evidence, server) = matches.min_by(|(one, _), (other, _)| one.cmp(other))?;
         Some(Self { is_identified: evidence <= Match::DataDirectory, ..server })
     }
 
@@ -252,10 +252,11 @@ fn split_operands(arguments: &[String]) -> (Vec<String>, Vec<String>) {
         .iter()
         .map(|argument| argument.strip_prefix(CONFIG_PREFIX).unwrap_or(argument).to_owned());
 
-    let mut is_value = false;
+    let mut is_next_a_value = false;
     arguments.partition(|argument| {
-        std::mem::replace(&mut is_value, jvm::takes_value(argument))
-            || argument.starts_with(['-', '@'])
+        let is_flag_value = is_next_a_value;
+        is_next_a_value = jvm::takes_value(argument);
+        is_flag_value || argument.starts_with(['-', '@'])
     })
 }
 

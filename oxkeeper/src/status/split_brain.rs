@@ -56,7 +56,8 @@ impl fmt::Display for Conflict {
 pub(super) fn is_suspected(views: &[ServerView]) -> bool {
     let count = |role: Role| views.iter().filter(|view| view.role == role).count();
     let leaders: BTreeSet<i64> = views.iter().filter_map(reported_leader).collect();
-    (1..views.len()).contains(&count(Role::Standalone))
+    let are_some_but_not_all_standalone = (1..views.len()).contains(&count(Role::Standalone));
+    are_some_but_not_all_standalone
         || views.iter().filter(|view| view.has_member_files).count() > 1
         || count(Role::Leader) > 1
         || leaders.len() > 1
@@ -160,14 +161,19 @@ impl<'a> Servers<'a> {
         let are_two_leaders = [lister.role, other.role] == [Role::Leader; 2]
             && !other.members.is_empty()
             && !lister.members.keys().eq(other.members.keys());
-        let are_apart = !first.is_empty() && !second.is_empty() && first.is_disjoint(second);
+        let have_different_leaders =
+            !first.is_empty() && !second.is_empty() && first.is_disjoint(second);
 
         let lister = lister.name();
         let server = other.name();
         if other.role == Role::Standalone {
             return Some(Conflict::Standalone { lister, server });
         }
-        (are_apart || are_two_leaders).then_some(Conflict::Leaders { lister, server, leaders })
+        (have_different_leaders || are_two_leaders).then_some(Conflict::Leaders {
+            lister,
+            server,
+            leaders,
+        })
     }
 
     /// Returns the ids of those lines of `lister` that may describe `server`.

@@ -167,7 +167,7 @@ impl<'a> Voters<'a> {
             };
             found.extend(id.map(|id| (health, id)));
         }
-        found.pop().filter(|_| found.is_empty())
+        if found.len() == 1 { found.pop() } else { None }
     }
 }
 
@@ -249,11 +249,12 @@ fn id_at(address: &Address, leader_address: &Address, leader: &Health) -> Option
     let membership = view::members_in_health(leader);
 
     let mut ids = Vec::new();
-    for (id, line) in &membership.1 {
+    let (_, lines) = &membership;
+    for (id, line) in lines {
         let listed = cluster::client_address(leader_address, &membership, line, &resolve);
         if listed.is_ok_and(|listed| cluster::may_be_same(&listed, address, &resolve)) {
             ids.push(*id);
         }
     }
-    ids.pop().filter(|_| ids.is_empty())
+    if ids.len() == 1 { ids.pop() } else { None }
 }
