@@ -2,8 +2,9 @@
 //! ZooKeeper's `Slf4jAuditLogger`:
 //! `session=0x..<TAB>user=..<TAB>ip=..<TAB>operation=..<TAB>znode=..<TAB>result=success`.
 //!
-//! Lines go to `auditlog.file`, else to the log, whatever its level is. Values lose their control
-//! characters, as in ZooKeeper 3.9.6, so that no client can forge a field or a line.
+//! Lines go to `auditlog.file` if that is set, and otherwise to the server's log, regardless of the
+//! log level. Control characters are removed from values, as in ZooKeeper 3.9.6, so that no client
+//! can forge a field or a line.
 
 use std::fmt::Write as _;
 use std::io;

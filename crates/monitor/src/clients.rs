@@ -17,11 +17,13 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Default number of connections listed per sort key.
 pub const DEFAULT_LIMIT: usize = 100;
+/// The number of hosts listed in the ranking by connection count.
 const MAX_ADDRESSES: usize = 20;
-/// Clients choose their identities, and the length of each.
+/// Limits on the identities shown per connection. Clients control how many they have and how long
+/// each is, so the response would otherwise be unbounded.
 const MAX_IDENTITIES: usize = 8;
 const MAX_IDENTITY_CHARS: usize = 200;
-/// No rate is computed from a shorter time.
+/// The minimum interval between samples, and the minimum time by which a rate is divided.
 const MIN_SPAN_MS: u64 = 1000;
 /// Nanoseconds of CPU time per second that make 1 % of a core.
 const CPU_NS_PER_PERCENT: f64 = 1e7;
@@ -69,7 +71,8 @@ pub enum SortKey {
 }
 
 impl SortKey {
-    /// All keys, each with its name in requests and responses.
+    /// All keys, each with its name in requests and responses. They are in declaration order, so
+    /// that a key can be used as an index.
     pub const ALL: [(Self, &'static str); 7] = [
         (Self::Cpu, "cpu"),
         (Self::Requests, "requests"),
@@ -149,6 +152,7 @@ struct Totals {
     bytes_out: u64,
 }
 
+/// The totals of all connections at one time, by client address and session.
 #[derive(Default)]
 struct Sample {
     at_ms: u64,
@@ -158,8 +162,10 @@ struct Sample {
 /// Keeps the totals from earlier requests, to compute rates at the next one.
 #[derive(Default)]
 pub struct RateTracker {
-    /// At least [`MIN_SPAN_MS`] old, however often somebody asks.
+    /// The sample from which rates are computed. Two samples are kept so that this one is at least
+    /// [`MIN_SPAN_MS`] old, however frequent the requests are.
     older: Sample,
+    /// The latest sample. It replaces `older` when the next one is taken.
     newer: Sample,
 }
 
@@ -254,7 +260,8 @@ impl RateTracker {
 
 /// Returns the indices of the top `limit` rows by any sort key, in descending order of `sort`.
 fn top_rows(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
-    // Ties go by CPU time, so that a key whose value is 0 for all adds no further rows.
+    // Ties are broken by CPU time. A key whose value is 0 for all rows thus selects the same rows
+    // as the CPU key, and does not make the list longer.
     let order = |sort_key: SortKey| {
         move |one: &usize, other: &usize| {
             let by = |key| rows[*other].value(key).total_cmp(&rows[*one].value(key));
@@ -313,7 +320,8 @@ fn format_identity(identity: &Identity) -> String {
     format!("{}:{name}", identity.scheme)
 }
 
-/// Returns the hosts with the most connections. No sort key reveals a client that leaks them.
+/// Returns the hosts with the most connections. This reveals a client that leaks connections, which
+/// no ranking of single connections would show.
 fn hosts(clients: &[Client]) -> Vec<Host> {
     let mut counts: HashMap<IpAddr, u64> = HashMap::new();
     for client in clients {

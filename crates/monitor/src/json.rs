@@ -17,7 +17,7 @@ pub fn pretty(value: &impl Serialize) -> String {
     String::from_utf8(serializer.into_inner()).expect("JSON is UTF-8")
 }
 
-/// Jackson writes a double that is not finite as a string, and `serde_json` would write `null`.
+/// Writes NaN and the infinities as strings, as Jackson does. `serde_json` would write `null`.
 impl Serialize for JavaDouble {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0.is_finite() {

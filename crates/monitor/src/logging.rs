@@ -1,8 +1,10 @@
-//! The log: the console and a rolling file, in the layout of ZooKeeper's logback.xml.
+//! The server's logger. It writes to the console, to a rolling file or to both, in the layout of
+//! ZooKeeper's logback.xml or as JSON. As in logback, a destination is called an appender.
 //!
-//! `2026-11-23 01:39:00,123 [myid:1] - INFO  [main:server@42] - message`, with the name of the
-//! thread, and the last part of the Rust module in place of the Java class. Times are local, as in
-//! Java. Control characters are escaped, so that no client can forge a line.
+//! A line looks like `2026-11-23 01:39:00,123 [myid:1] - INFO  [main:server@42] - message`. The
+//! second pair of brackets holds the thread name, the last segment of the Rust module path (where
+//! ZooKeeper has the Java class), and the source line. Times are local, as in Java. Control
+//! characters are escaped, so that a client cannot forge a log line with a newline in a path.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -21,28 +23,29 @@ use oxkeeper_java_text::{CivilDateTime, Zone};
 /// Where and how the log is written.
 #[derive(Clone, Debug, Default)]
 pub struct LogOptions {
-    /// The value of `-Dzookeeper.root.logger`: a level and appenders. `ROLLINGFILE` is the file;
-    /// without a known appender it is `CONSOLE`.
+    /// The value of `-Dzookeeper.root.logger`: a level followed by appenders, such as
+    /// `INFO,CONSOLE,ROLLINGFILE`. If it names neither of these appenders, the console is used.
     pub root_logger: Option<String>,
     /// `myid`, which each line contains.
     pub my_id: Option<i64>,
     /// The path for the appender `ROLLINGFILE`.
     pub file: PathBuf,
-    /// Size at which the file is renamed and a new one begun.
+    /// The size at which the log file is rotated.
     pub file_bytes: u64,
-    /// Number of renamed files that are kept.
+    /// The number of rotated files that are kept.
     pub file_backups: u32,
     /// Writes one JSON object per line in place of ZooKeeper's layout.
     pub json: bool,
 }
 
-/// Makes standard output the console, instead of standard error.
+/// Makes the console appender write to standard output instead of standard error.
 pub fn use_stdout() {
     USES_STDOUT.store(true, Ordering::Relaxed);
 }
 
-/// Starts the log with this line. The level is that of `RUST_LOG`, else of the root logger, else
-/// INFO. A second call changes no setting.
+/// Installs the logger, and logs `first_line`. The level comes from `RUST_LOG` if that is set,
+/// otherwise from [`LogOptions::root_logger`], and defaults to INFO. A second call logs its
+/// `first_line`, but keeps the settings of the first call.
 pub fn start(options: &LogOptions, first_line: &str) {
     let mut builder = env_logger::Builder::new();
     match std::env::var("RUST_LOG") {
@@ -63,6 +66,7 @@ pub fn start(options: &LogOptions, first_line: &str) {
     let server_log = ServerLog {
         filter: builder.build(),
         level: AtomicUsize::new(UNSET),
+        // The console is also the fallback if the file cannot be opened.
         to_console: appenders != Appenders::File || file.is_none(),
         file: file.map(Mutex::new),
         json: options.json,
@@ -96,33 +100,37 @@ pub fn set_level(level: Option<LevelFilter>) {
     log::set_max_level(level.unwrap_or_else(|| server_log.filter.filter()));
 }
 
-/// Writes a line whatever the level of the log is.
+/// Logs a line regardless of the configured log level. `module` is shown as the line's origin.
 pub fn log_unfiltered(level: Level, module: &str, text: &str) {
     let mut record = Record::builder();
     record.level(level).target(UNFILTERED).module_path(Some(module)).line(Some(0));
     log::logger().log(&record.args(format_args!("{text}")).build());
 }
 
-/// The target of the lines of [`log_unfiltered`].
+/// The `log` target that marks the records of [`log_unfiltered`], so that they bypass the filter.
 const UNFILTERED: &str = "audit";
 
 static USES_STDOUT: AtomicBool = AtomicBool::new(false);
 static LOG: OnceLock<ServerLog> = OnceLock::new();
-/// Stands for "no level has been set since the start".
+/// The value of `ServerLog::level_override` while the startup filter applies.
 const UNSET: usize = usize::MAX;
 
+/// The backend of the `log` macros.
 struct ServerLog {
+    /// The startup filter. It only decides which records are enabled, and never writes any.
     filter: env_logger::Logger,
-    /// A [`LevelFilter`] as a number.
+    /// The [`LevelFilter`] from [`set_level`] as a number, or [`NO_LEVEL_OVERRIDE`].
     level: AtomicUsize,
     to_console: bool,
     file: Option<Mutex<RollingFile>>,
     json: bool,
+    /// The server id as text; empty if there is none.
     my_id: String,
     zone: Zone,
 }
 
 thread_local! {
+    /// The buffer in which this thread formats a line. Reusing it avoids an allocation per line.
     static LINE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -141,7 +149,8 @@ impl Log for ServerLog {
         }
 
         LINE.with(|line| {
-            // The thread's buffer is in use if a message logs while it is formatted.
+            // The buffer is already borrowed if an argument of the message logs from its own
+            // `Display` implementation. That nested message is dropped.
             let Ok(mut line) = line.try_borrow_mut() else { return };
             line.clear();
 
@@ -157,7 +166,8 @@ impl Log for ServerLog {
             }
 
             if self.to_console {
-                // Without a console there is nothing to report to.
+                // A failed write is ignored, because the error would have to be reported on the
+                // same console.
                 let _ = match USES_STDOUT.load(Ordering::Relaxed) {
                     true => io::stdout().write_all(&line),
                     false => io::stderr().write_all(&line),
@@ -172,12 +182,15 @@ impl Log for ServerLog {
     fn flush(&self) {}
 }
 
-/// A file that is renamed to `<name>.1` when it is large. Older ones become `.2` and so on.
+/// A log file that is rotated by size. A rotation renames it to `<name>.1`, the previous `<name>.1`
+/// to `<name>.2`, and so on up to `max_backups`.
 pub struct RollingFile {
     path: PathBuf,
     max_bytes: u64,
     max_backups: u32,
+    /// `None` after a rotation, until the file has been opened again.
     file: Option<File>,
+    /// The current size of the file.
     bytes: u64,
 }
 
@@ -185,7 +198,7 @@ impl RollingFile {
     /// Opens the file for appending, and creates its directory.
     ///
     /// # Errors
-    /// Those of the system.
+    /// The directory cannot be created, or the file cannot be opened.
     pub fn open(path: &Path, max_bytes: u64, max_backups: u32) -> io::Result<Self> {
         if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty())
         {
@@ -196,7 +209,8 @@ impl RollingFile {
         Ok(Self { path: path.to_owned(), max_bytes, max_backups, file: Some(file), bytes })
     }
 
-    /// Writes a line. A line that cannot be written is lost.
+    /// Appends a line. The file is rotated first if the line would make it exceed its maximum size,
+    /// unless it is empty. A line that cannot be written is lost.
     pub fn write(&mut self, line: &[u8]) {
         if self.bytes > 0 && self.bytes + line.len() as u64 > self.max_bytes {
             self.roll();
@@ -215,8 +229,8 @@ impl RollingFile {
         }
     }
 
-    /// Renames the files. Errors are ignored: the log continues in the present file, and the next
-    /// attempt may succeed.
+    /// Closes the file and rotates it. [`Self::write`] then opens the path again. Errors are not
+    /// reported: if the file cannot be renamed, the log continues in the same file.
     fn roll(&mut self) {
         let name = |number: u32| PathBuf::from(format!("{}.{number}", self.path.display()));
         for number in (1..self.max_backups).rev() {
@@ -230,7 +244,8 @@ impl RollingFile {
             fs::remove_file(&self.path)
         };
         if rotated.is_err() {
-            // If renaming failed, the file may grow to twice its size.
+            // The file is still at its limit, so every further line would attempt another rotation
+            // and shift the backups again. Doubling the limit postpones the next attempt.
             self.max_bytes = self.max_bytes.saturating_mul(2);
         }
     }
@@ -274,7 +289,7 @@ pub fn level_of(root_logger: Option<&str>) -> LevelFilter {
     }
 }
 
-/// Writes one line without allocating.
+/// Writes a record as one line in ZooKeeper's layout, without allocating.
 fn write_line(
     out: &mut impl io::Write,
     at: SystemTime,
@@ -350,7 +365,7 @@ impl fmt::Display for JsonEscaped<'_> {
     }
 }
 
-/// Writes a line of the audit log in the layout that ZooKeeper's logback.xml has for its file.
+/// Writes an audit line in the layout that ZooKeeper's logback.xml defines for the audit log file.
 pub fn write_audit_line(
     out: &mut Vec<u8>,
     at: SystemTime,
@@ -386,7 +401,8 @@ impl fmt::Display for Timestamp<'_> {
     }
 }
 
-/// Shows a client's text as one field of a line: tabs are escaped, too.
+/// Displays text from a client as one field of a tab-separated line. Control characters are
+/// escaped, including tabs.
 pub struct EscapedField<'a>(pub &'a str);
 
 impl fmt::Display for EscapedField<'_> {
@@ -395,7 +411,8 @@ impl fmt::Display for EscapedField<'_> {
     }
 }
 
-/// Escapes a message. Tabs stay, since one of Java's messages has them.
+/// Escapes the control characters in a log message. Tabs are kept, because some lines contain them
+/// in ZooKeeper too, such as the purge task's `Removing file:`.
 fn escaped(message: fmt::Arguments<'_>) -> impl fmt::Display {
     Escaped::new(message, Notation::Rust).except(&['\t'])
 }

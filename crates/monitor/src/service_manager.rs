@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The longest sleep of the watchdog's thread, which bounds the time that it needs to stop.
 const MAX_SLEEP: Duration = Duration::from_millis(100);
 
-/// Notifies the service manager that the server stops when it is dropped.
+/// A guard that stops the watchdog thread and sends `STOPPING=1` when it is dropped.
 pub struct Notifier {
     manager: Option<Manager>,
     is_stopped: Arc<AtomicBool>,
@@ -68,22 +68,24 @@ pub fn notify_reload_aborted() {
 
 fn notify(text: &str) {
     let Some(manager) = Manager::open() else { return };
-    // A manager that reads nothing must not hold the server up.
+    // The socket is non-blocking, because a send would otherwise block the server if the service
+    // manager has stopped reading and the queue is full.
     if manager.socket.set_nonblocking(true).is_ok() {
         manager.send(text);
     }
 }
 
-/// Notifies the service manager that the server is ready, and, if it runs a watchdog, that the
-/// server is alive: each time `check` returns. If `check` blocks forever, the watchdog kills the
-/// server.
+/// Notifies the service manager that the server is ready. If the watchdog is enabled, a thread then
+/// calls `check` periodically, and pings the watchdog each time it returns. If `check` blocks
+/// forever, the pings stop and systemd kills the server.
 pub fn notify_ready(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
     begin(&format!("READY=1\nSTATUS={status}"), check)
 }
 
 /// Keeps pinging the watchdog while the new binary loads its data during a reload.
 pub fn ping_watchdog_while_loading() -> Notifier {
-    // Ping immediately, or a quick series of reloads could postpone the first ping forever.
+    // The watchdog thread sends its first ping only after half an interval, and each reload starts
+    // a new thread. Without an immediate ping, a quick series of reloads would send none at all.
     begin(if watchdog_interval().is_some() { "WATCHDOG=1" } else { "STATUS=Reloading" }, || ())
 }
 

@@ -1,8 +1,8 @@
 //! The version that this server reports.
 //!
 //! `srvr`, `stat`, `mntr` and `envi` print `3.9.6-<revision>, built on <date>`, as ZooKeeper 3.9.6
-//! does. Monitoring programs and clients parse it: the revision must not contain an underscore, a
-//! blank or a comma.
+//! does. Monitoring programs and clients parse this text, so the revision must not contain an
+//! underscore, a space or a comma.
 //!
 //! The build reads `OXKEEPER_REVISION` (40 hexadecimal digits), `OXKEEPER_COMMIT` and
 //! `SOURCE_DATE_EPOCH` (seconds since 1970), and nothing else of its machine, so that it can be
@@ -14,7 +14,7 @@ use oxkeeper_java_text::CivilDateTime;
 pub const ZOOKEEPER: &str = "3.9.6";
 /// This server's own version, as in `Cargo.toml`.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
-/// The date without `SOURCE_DATE_EPOCH`: 2026-12-31 00:00 UTC.
+/// The build date if `SOURCE_DATE_EPOCH` is not set: 2026-12-31 00:00 UTC.
 const RELEASED_EPOCH_SECONDS: i64 = 1_798_675_200;
 
 /// Returns `3.9.6-<revision>, built on <date>`, as ZooKeeper's `Version` does.

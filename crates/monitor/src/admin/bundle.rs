@@ -6,10 +6,12 @@
 //! - `import * as name from './file.js';` and `import { a, b } from './file.js';`
 //! - `export` before `function`, `async function`, `class` or `const` with one name.
 
-/// Without `let`, because an importer would not see later assignments.
+/// The declarations that may follow `export`. `let` is not supported: exports are copied when a
+/// module's function returns, so an importer would not see later assignments.
 const EXPORTS: [&str; 4] = ["function ", "async function ", "class ", "const "];
 
-/// Takes paths and sources. File names must be unique, and each module must follow its imports.
+/// Joins modules, given as `(path, source)`, into one script. File names must be unique, and each
+/// module must follow the modules that it imports.
 pub(super) fn bundle(modules: &[(&str, &str)]) -> String {
     let mut script = String::new();
     for (path, source) in modules {
@@ -18,6 +20,8 @@ pub(super) fn bundle(modules: &[(&str, &str)]) -> String {
     script
 }
 
+/// Translates a module into a function body: imports become `const` bindings, and a final `return`
+/// lists the exports.
 fn body(source: &str) -> String {
     let mut body = String::new();
     let mut exports = Vec::new();

@@ -165,11 +165,11 @@ pub struct AdminView<'a> {
 pub struct QuorumView {
     /// This server's id.
     pub my_id: i64,
-    /// Whether it leads.
+    /// Whether this server is the leader.
     pub is_leader: bool,
     /// The leader's id; -1 without a leader.
     pub leader_id: i64,
-    /// Empty without a leader.
+    /// The leader's host; empty without a leader.
     pub leader_host: String,
     /// `election`, `discovery`, `synchronization` or `broadcast`.
     pub zab_state: String,
@@ -177,13 +177,13 @@ pub struct QuorumView {
     pub is_voting: bool,
     /// Host and port of each of this server's quorum addresses.
     pub quorum_addresses: Vec<(String, u16)>,
-    /// The same for its election addresses.
+    /// Host and port of each of this server's election addresses.
     pub election_addresses: Vec<(String, u16)>,
     /// This server's client address, `host:port`.
     pub client_address: String,
     /// The members that vote.
     pub voters: Vec<MemberView>,
-    /// The observers that this server feeds.
+    /// The observers that replicate from this server.
     pub observers: Vec<ObserverView>,
 }
 
@@ -198,7 +198,7 @@ pub struct MemberView {
     pub election_addresses: Vec<String>,
     /// `host:port`; empty if it has none.
     pub client_address: String,
-    /// Java prints the role of each voter.
+    /// Whether the role is printed as `observer`. ZooKeeper prints a role even for voters.
     pub is_observer: bool,
 }
 
@@ -213,7 +213,7 @@ pub struct LearnerTraffic {
     /// Packets from the learner since it was synchronised.
     pub received: u64,
     pub sent: u64,
-    /// Requests of its clients.
+    /// Client requests that the learner has forwarded.
     pub requests: u64,
     /// The zxid in the last packet that was sent or queued.
     pub last_zxid: Zxid,

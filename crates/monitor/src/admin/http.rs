@@ -30,18 +30,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use wire::{HttpStream, serve_requests};
 
-/// Operators, health checks and metrics need few connections.
+/// The connection limit of a port. It is low because operators, probes and metrics collectors need
+/// few connections.
 pub const MAX_CONNECTIONS: usize = 64;
 /// Maximum size of the request line and headers.
 const MAX_HEAD_BYTES: usize = 16 << 10;
 /// Maximum number of request headers.
 const MAX_HEADERS: usize = 64;
-/// Limit for the head of a request, from its first byte on.
+/// Timeout for receiving the request line and headers, counted from their first byte.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit for a body, unless the handler allows more.
+/// Timeout for receiving a request body, unless the handler extends it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for sending a response, extended by the time its body takes at the minimum rate.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The minimum transfer rate, from which response deadlines and the eviction order are computed.
 const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// If more than this remains of an unread body, the connection is closed instead of drained.
 const DRAINED_BYTES: usize = 64 << 10;
@@ -49,7 +51,8 @@ const DRAINED_BYTES: usize = 64 << 10;
 const CHUNK_BYTES: usize = 64 << 10;
 /// A connection is closed after this many requests.
 const MAX_REQUESTS: usize = 10_000;
-/// Idle limit for a connection without a thread of its own, since all others wait for it.
+/// Idle timeout for a connection that the accepting thread serves itself, because no thread could
+/// be spawned. It is short, since no other connection is accepted in the meantime.
 const INLINE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 const THREAD_STACK_BYTES: usize = 1 << 20;
@@ -152,7 +155,8 @@ impl Response {
         Self::text(status, "text/html;charset=utf-8", page)
     }
 
-    /// Adds a header. Control characters are removed from its value, since they could end it.
+    /// Adds a header. Control characters are removed from the value, since a CR or LF would end the
+    /// header and allow another one to be injected.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         let value: String = value.into();
@@ -171,10 +175,10 @@ pub trait Handler: Send + Sync + 'static {
     fn on_plaintext_connection(&self) {}
 }
 
-/// Listens on an address; `None`: on all.
+/// Listens on `address`, or on all interfaces if it is `None`.
 ///
 /// # Errors
-/// Those of the system, for instance that the port is in use.
+/// The socket cannot be bound, for instance because the port is in use.
 pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
     match address {
         Some(address) => TcpListener::bind(SocketAddr::new(address, port)),
@@ -197,7 +201,7 @@ pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
 /// TLS on a port.
 #[derive(Clone)]
 pub struct TlsPort {
-    /// Its certificates and rules.
+    /// The port's certificates and TLS settings.
     pub context: Arc<Context>,
     /// Whether it also accepts plaintext connections.
     pub mode: PortMode,
@@ -220,7 +224,8 @@ pub fn serve(
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
             Err(error) => {
-                // Most likely there are no free descriptors, which only time can change.
+                // The usual cause is that the process has no free file descriptors. An immediate
+                // retry would fail too, so the loop sleeps first.
                 if let Some(suppressed) = accept_error_limiter.allow() {
                     warn!("Cannot accept an HTTP connection: {error}{suppressed}");
                 }
@@ -265,7 +270,8 @@ struct Connection {
     slot: Slot,
     handler: Arc<dyn Handler>,
     tls: Option<TlsPort>,
-    /// Makes a reload wait for the first request, which may not have arrived at the accept.
+    /// Counts the first request as in progress from the accept on. Otherwise a reload could see no
+    /// request in progress, and close the connection before the request has arrived.
     first_request: Mutex<Option<RequestGuard>>,
 }
 

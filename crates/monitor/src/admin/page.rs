@@ -19,7 +19,7 @@ macro_rules! modules {
     ($($name:literal,)*) => { &[$(($name, include_str!(concat!("../../console/", $name))),)*] };
 }
 
-/// Paths and sources. Each module must follow those that it imports.
+/// The console's modules as `(path, source)`. Each must follow the modules that it imports.
 const MODULES: &[(&str, &str)] = modules![
     "format.js",
     "dom.js",
@@ -84,6 +84,7 @@ impl Default for Page {
     }
 }
 
+/// Returns the hash by which a Content-Security-Policy allows an inline script or style sheet.
 fn hash_source(source: &str) -> String {
     format!("sha256-{}", STANDARD.encode(Sha256::digest(source)))
 }

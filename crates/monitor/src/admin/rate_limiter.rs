@@ -16,7 +16,7 @@ impl RateLimiter {
         Self { max_requests, interval, allowed: VecDeque::new() }
     }
 
-    /// Does not count the last request, which has had no effect.
+    /// Removes the last allowed request from the count. Call this if that request had no effect.
     pub fn refund(&mut self) {
         self.allowed.pop_back();
     }

@@ -194,6 +194,7 @@ fn dump<'a>(view: &AdminView<'a>) -> api::Dump<Lists<'a>> {
     }
 }
 
+/// Takes the last, the smallest and the largest size.
 fn buffer_sizes([last, min, max]: [i64; 3]) -> api::BufferSizes {
     api::BufferSizes { last_buffer_size: last, min_buffer_size: min, max_buffer_size: max }
 }
@@ -277,7 +278,8 @@ fn zab_state(quorum: &QuorumView, zxid: Zxid) -> api::ZabState<'_> {
     }
 }
 
-/// All addresses count as reachable, as a single address does in Java.
+/// Describes addresses, given as `(host, port)`. None is probed: all are reported as reachable, as
+/// ZooKeeper does for a server with a single address.
 fn addresses(addresses: &[(String, u16)]) -> api::Addresses {
     let all: Vec<String> = addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect();
     let one = all.first().cloned().unwrap_or_default();
@@ -323,7 +325,9 @@ impl Serialize for Lists<'_> {
             None => Ok(()),
         };
 
-        // An entry of the other type than the open list's members is the key of the next list.
+        // A listing yields each key followed by its members, and keys and members differ in type:
+        // one is a session, the other a path. So an entry of the members' type is added to the open
+        // list. Any other entry is the next key: the open list is written, and a new one begins.
         let mut open = None;
         let mut result = Ok(());
         let mut each = |entry: Entry<'_>| {

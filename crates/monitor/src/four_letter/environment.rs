@@ -56,7 +56,7 @@ fn java_architecture(rust: &str) -> &str {
     }
 }
 
-/// Returns the full name of this machine, as far as `/etc/hosts` knows it.
+/// Returns the canonical hostname of this machine according to `/etc/hosts`.
 #[must_use]
 pub fn host_name() -> Option<String> {
     let name = non_empty_text(rustix::system::uname().nodename())?;
@@ -64,8 +64,9 @@ pub fn host_name() -> Option<String> {
     Some(canonical(&name, &hosts).to_owned())
 }
 
-/// Returns the name of this host as Java's resolver finds it: the first one with its address in the
-/// hosts file. DNS is not queried.
+/// Returns the canonical name of the host `name`, as Java's resolver finds it. `hosts` is the text
+/// of the hosts file. The address of `name` is looked up there, and the first name listed for that
+/// address is returned. DNS is not queried.
 fn canonical<'a>(name: &'a str, hosts: &'a str) -> &'a str {
     let entries = || {
         hosts.lines().filter_map(|line| {

@@ -55,8 +55,8 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
         Command::Dump => dump(view, out),
         Command::Ftfl => keeper_features(view, out),
         Command::Hash => digests(view, out),
-        // The server crate renders these: it knows the leadership transfer's result and the client
-        // rates.
+        // The server crate renders these responses, because only it knows the result of a
+        // leadership transfer (`rqld`, `ydld`) and the rates of the clients (`clts`).
         Command::Rqld | Command::Ydld | Command::Clts => Ok(()),
         Command::Isro => out.write_str(if view.mode == Mode::ReadOnly { "ro" } else { "rw" }),
         Command::Mntr => monitor(view, out),
@@ -135,7 +135,7 @@ fn configuration(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     }
 }
 
-/// With `brief`, as for `stat`, the sessions are left out.
+/// Lists the connections. `brief` omits the details of their sessions, as `stat` does.
 fn connections(view: &ServerView<'_>, brief: bool, out: &mut impl Write) -> fmt::Result {
     for view in &view.connections {
         connection(view, brief, out)?;
@@ -333,8 +333,8 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     })
 }
 
-/// Collects text and passes it on in chunks, so that a long response needs little memory. The
-/// receiver ends the response with an error if it is too long.
+/// Collects text and passes it to `sink` in chunks, so that a long response needs little memory.
+/// The sink can abort a response that is too long by returning an error.
 pub struct ChunkWriter<F: FnMut(&[u8]) -> fmt::Result> {
     buffer: String,
     sink: F,

@@ -22,7 +22,8 @@ pub const TRACE_MASK_DEFAULT: i64 = 0x132;
 /// The data for all four-letter commands.
 #[derive(Default)]
 pub struct ServerView<'a> {
-    /// Whether the server answers requests. If not, most commands only say so.
+    /// Whether the server is serving requests. If not, most commands print only "not currently
+    /// serving requests".
     pub serving: bool,
     /// What [`crate::version::full`] gives.
     pub version: &'a str,
@@ -60,7 +61,7 @@ pub struct ServerView<'a> {
     pub environment: Vec<(&'static str, String)>,
     /// For `busy`: the busiest first.
     pub busy_paths: Vec<PathRate>,
-    /// For `gtmk` and, already changed, for `stmk`.
+    /// For `gtmk` and `stmk`. For `stmk`, this is the new mask.
     pub trace_mask: i64,
     /// For `mntr`.
     pub metrics: Option<MetricsView<'a>>,
@@ -161,7 +162,8 @@ pub struct ConnectionView {
     pub session: Option<ConnectionSession>,
 }
 
-/// A connection's session and statistics. A fresh or reset one (`crst`) has `NA`, -1, -1 and zeros.
+/// A connection's session and statistics. On a new connection and after `crst`, the last operation
+/// is `NA`, the last cxid and zxid are -1, and the other statistics are 0.
 #[derive(Clone, Debug)]
 pub struct ConnectionSession {
     /// The session; 0 counts as none.
@@ -172,7 +174,7 @@ pub struct ConnectionSession {
     pub established_ms: i64,
     /// The negotiated timeout.
     pub timeout_ms: i32,
-    /// The last xid of a request that is not negative; -1 before the first, then it is left out.
+    /// The last non-negative xid of a request. It is -1 before the first, and `cons` then omits it.
     pub last_cxid: i64,
     /// The zxid of the last reply, -1 before the first.
     pub last_zxid: i64,
@@ -211,7 +213,7 @@ pub struct ConfigurationView {
     pub client_port_listen_backlog: i32,
     /// `myid`; 0 standalone.
     pub server_id: i64,
-    /// What members of an ensemble add.
+    /// The additional lines of an ensemble member; `None` on a standalone server.
     pub quorum: Option<QuorumConfigurationView>,
 }
 
@@ -275,7 +277,8 @@ pub struct QuorumConfigurationView {
 }
 
 impl QuorumConfigurationView {
-    /// Shows the active configuration. A server that has left the ensemble keeps its addresses.
+    /// Updates the view from the active configuration. If that no longer lists this server, the
+    /// previous ports and role are kept.
     pub fn update_from(&mut self, peer: &Peer) {
         let config = peer.config();
         if let Some(own) = config.members.get(&peer.me()) {
@@ -291,15 +294,14 @@ impl QuorumConfigurationView {
 /// Sessions as `dump` prints them.
 #[derive(Clone, Debug)]
 pub enum SessionsView {
-    /// A standalone server or a leader: `(local, global)` buckets, local ones only if the server
-    /// has them.
+    /// The sessions of a standalone server or a leader, which track when each session expires.
     Tracked {
         /// Sessions of this server only, where `localSessionsEnabled` is set.
         local: Option<Vec<SessionBucket>>,
         /// Sessions of the ensemble.
         global: Vec<SessionBucket>,
     },
-    /// A learner: timeouts instead of buckets.
+    /// The sessions of a learner, which knows only the timeouts of global sessions.
     Learner {
         /// Sessions of this server only, where `localSessionsEnabled` is set.
         local: Option<Vec<SessionBucket>>,
@@ -343,7 +345,8 @@ pub struct DigestView {
 /// What `wchs` prints. Data and exists watches count, child watches do not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchSummary {
-    /// Open connections that have set a watch, also if it has fired, as Java counts them.
+    /// Open connections that have set a watch. As in ZooKeeper, a connection still counts after its
+    /// watches have fired.
     pub connections: usize,
     /// Watched paths.
     pub paths: usize,

@@ -44,21 +44,23 @@ const MAX_NOTIFICATION_INTERVAL_MS: u64 = 70_000;
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
 pub struct HealthHistory {
-    /// By kind, member and subject.
+    /// When each finding was first seen (monotonic ms), by its kind, member and subject.
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
+    /// The last state of each member, and when that state began (monotonic ms).
     members: BTreeMap<Sid, (MemberState, u64)>,
     trends: limits::Trends,
     /// Since when this server has followed without a vote.
     non_voter_since_ms: Option<u64>,
 }
 
-/// A [`Finding`] as a check returns it. Its start is optional, and on the monotonic clock.
+/// A [`Finding`] as a check returns it. Its start time is optional and on the monotonic clock;
+/// [`add_start_times`] completes and converts it.
 struct DraftFinding {
     kind: Kind,
     severity: Severity,
     member: Option<Sid>,
     subject: String,
-    /// `None`: since it was first seen.
+    /// When the problem began. With `None`, the time at which it was first reported is used.
     since_ms: Option<u64>,
     message: String,
     remedy: String,
@@ -226,7 +228,8 @@ fn age_ms(facts: &Facts, at_ms: u64) -> u64 {
     facts.now.mono_ms.saturating_sub(at_ms)
 }
 
-/// How long this process has waited for something, without the time before its last pause.
+/// Returns the time since `since_ms`, or since the end of the last process pause if that is later.
+/// A paused process receives nothing, so that time must not count against a peer or a disk.
 fn waited_ms(facts: &Facts, since_ms: u64) -> u64 {
     age_ms(facts, since_ms.max(facts.unpaused_since_ms))
 }

@@ -6,9 +6,11 @@
 use super::Severity;
 use oxkeeper_tls::{CredentialKind, Date, Problem, ValidityPeriod};
 
+/// One day in seconds.
 const DAY: i64 = 86_400;
 
-/// The remaining validity below which a finding is raised.
+/// The remaining validity below which a finding is raised: the certificate's whole validity period
+/// divided by `divisor`, but at most `max_seconds`.
 struct Threshold {
     /// The validity period is divided by this.
     divisor: i64,
@@ -22,11 +24,12 @@ impl Threshold {
     }
 }
 
-/// Tools that renew certificates do so when a half, a third or a fifth is left. A later warning
-/// means that they have failed.
+/// Tools renew a certificate when a half, a third or a fifth of its validity is left. The warning
+/// comes later, at a sixth, so that it appears only if the renewal has failed.
 const WARNING: Threshold = Threshold { divisor: 6, max_seconds: 90 * DAY };
 const CRITICAL: Threshold = Threshold { divisor: 50, max_seconds: 7 * DAY };
-/// CAs publish the next CRL only shortly before it is due.
+/// A CRL is reported later than a certificate, because CAs publish the next CRL only shortly before
+/// it is due.
 const CRL_WARNING: Threshold = Threshold { divisor: 12, max_seconds: 30 * DAY };
 
 /// The certificates and CRLs of one kind of port.
@@ -53,12 +56,13 @@ pub struct CertificateFinding {
     pub remedy: &'static str,
 }
 
-/// Returns what is wrong at a time in ms since 1970, the worst first.
+/// Returns the findings at the time `now_ms` (ms since 1970), the most severe first.
 #[must_use]
 pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<CertificateFinding> {
     let mut findings = Vec::new();
 
-    // The AdminServer and the quorum connections share their files.
+    // The AdminServer and the quorum connections use the same files. A certificate that was checked
+    // for an earlier port is skipped, so that it is reported once.
     let mut seen = Vec::new();
     for CertificateStatus { purpose, lifetimes, problems } in all {
         let dates = lifetimes.iter().filter(|lifetime| !seen.contains(lifetime));
@@ -135,7 +139,8 @@ fn check_certificate(
             "put a renewed chain in the key store, or remove this certificate if peers do not \
              need it",
         ),
-        // Oxkeeper and Java still trust it, but peers with OpenSSL or Go do not.
+        // An expired certificate in the trust store is only a warning: Oxkeeper and Java still
+        // trust it, although peers that use OpenSSL or Go do not.
         CredentialKind::Trusted | CredentialKind::RevocationList => (
             "trusted certificate",
             Severity::Warning,

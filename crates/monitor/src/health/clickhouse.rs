@@ -6,10 +6,11 @@
 
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
-/// ClickHouse reads the second znode if the first is missing, so deleting the first is not enough.
+/// The znodes from which ClickHouse detects Keeper. It reads `/keeper/api_version` if the feature
+/// flags are missing, so both must be deleted.
 pub const KEEPER_ZNODES: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
 
-/// What to do about them.
+/// The remedy if any of [`KEEPER_ZNODES`] exists.
 pub const REMEDY: &str = "delete the copied znodes with `oxkeeper cli deleteall /keeper`, and \
                           restart the ClickHouse servers that hang. oxkeeper.clickhouse.enabled \
                           has no effect while /keeper/feature_flags exists";

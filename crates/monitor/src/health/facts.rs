@@ -21,14 +21,15 @@ const REPAIRED_RETENTION_MS: u64 = 3_600_000;
 pub struct FileCorruption {
     /// The first such file, and what is wrong with it.
     pub message: String,
-    /// When it was found; after the repair, when that ended.
+    /// When the corruption was found. Once it is repaired, when the repair finished.
     pub since_ms: u64,
     /// The state of the repair.
     pub repair: Repair,
 }
 
 impl FileCorruption {
-    /// Returns whether it is a finding: until an hour after its repair.
+    /// Returns whether the corruption is still reported, which it is until an hour after its
+    /// repair.
     #[must_use]
     pub fn is_reported(&self, now_ms: u64) -> bool {
         self.repair != Repair::Done || now_ms < self.since_ms + REPAIRED_RETENTION_MS
@@ -101,7 +102,7 @@ pub struct Facts {
     pub unserved_ports: Vec<UnservedPort>,
     /// Whether writes are stopped because the log is lost or not writable.
     pub is_log_blocked: bool,
-    /// Since when a write has waited while none was committed here.
+    /// Since when a write has been pending without any transaction being committed on this server.
     pub write_pending_since_ms: Option<u64>,
     /// The usage of each resource and protocol limit.
     pub usages: Vec<Usage>,
@@ -123,7 +124,7 @@ pub struct Facts {
     pub sasl_without_jaas: u64,
     /// Unusable Kerberos files and overdue ticket renewals.
     pub kerberos_problems: Vec<KerberosProblem>,
-    /// Those of [`super::clickhouse::KEEPER_ZNODES`] that the tree has.
+    /// The paths of [`super::clickhouse::KEEPER_ZNODES`] that exist in the tree.
     pub keeper_znodes: Vec<&'static str>,
     /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.
     pub has_newer_znodes: bool,
@@ -138,7 +139,7 @@ pub struct ServiceFacts {
     pub is_serving: bool,
     /// Only reads are answered, since there is no leader.
     pub is_read_only: bool,
-    /// When this changed last.
+    /// When the server last started or stopped serving.
     pub since_ms: u64,
     /// The times of the last leader changes that a failure caused.
     pub leader_changes_ms: Vec<u64>,
@@ -151,13 +152,14 @@ pub struct EnsembleFacts {
     pub me: Sid,
     /// Its role.
     pub role: Role,
-    /// It was started as an observer, and has not served as a listed member since.
+    /// This server was started as an observer, and has not served since then under a configuration
+    /// that lists it.
     pub is_unlisted_observer: bool,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub has_auto_reconfig: bool,
     /// Whether `oraclePath` is set.
     pub has_oracle: bool,
-    /// The server that it learns from, or itself if it leads.
+    /// The server that this member replicates from, or its own id if it is the leader.
     pub leader: Option<Sid>,
     /// The active configuration, with real hosts in place of wildcards where they are known.
     pub config: Config,
@@ -185,7 +187,7 @@ pub struct EnsembleFacts {
     pub waiting: Option<Waiting>,
     /// The leader has found that it cannot commit.
     pub is_stalled: bool,
-    /// This server hears neither a leader nor a quorum, and refuses new clients.
+    /// This server has contact with neither a leader nor a quorum, and refuses new clients.
     pub is_isolated: bool,
     /// Since when this server has lacked a lease, if it refuses all clients after `syncLimit`.
     pub lease_lapsed_since_ms: Option<u64>,
@@ -196,11 +198,12 @@ pub struct EnsembleFacts {
 /// How far a learner is behind this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LearnerLag {
-    /// The last transaction that it is known to have.
+    /// The last transaction that the learner is known to have.
     pub position: Zxid,
-    /// When the next one was sent.
+    /// When the transaction after `position` was sent to the learner.
     pub since_ms: u64,
-    /// Most of the lag arises after the learner has received a transaction.
+    /// Most of the lag arises after the learner has received a transaction, which points to its
+    /// disk rather than the network.
     pub is_log_slow: bool,
 }
 
@@ -209,7 +212,8 @@ pub struct LearnerLag {
 pub struct OwnLag {
     /// The age of the last transaction when it was applied, without the clock skew.
     pub delay_ms: i64,
-    /// Whether the leader has told its time. Otherwise the clock skew is an estimate.
+    /// Whether the clock skew was measured by asking the leader for its time. Otherwise it is an
+    /// estimate.
     pub is_skew_measured: bool,
 }
 
@@ -220,7 +224,7 @@ pub struct PeerContact {
     pub is_connected: bool,
     /// When it was connected or lost.
     pub changed_ms: u64,
-    /// When it last sent something.
+    /// When the member last sent something on this connection.
     pub last_contact_ms: Option<u64>,
     /// The configuration in its last vote.
     pub config: Option<AnnouncedConfig>,
@@ -260,7 +264,8 @@ pub struct ClockFacts {
 }
 
 impl ClockFacts {
-    /// A transaction that seems older when it is applied shows replication lag or clock skew.
+    /// If a transaction's timestamp is older than this when the transaction is applied, there is
+    /// replication lag or clock skew.
     pub const MAX_DELAY_MS: i64 = 10_000;
 }
 
@@ -333,7 +338,7 @@ pub struct Usage {
     pub limit: Limit,
     /// What uses it: a directory, a znode, or a client. Empty for the process as a whole.
     pub subject: String,
-    /// Whether the recipient of the report may know the subject.
+    /// Whether the reader of the health report is authorised to see `subject`.
     pub is_visible: bool,
     /// The amount in use, which may exceed `max`.
     pub used: u64,

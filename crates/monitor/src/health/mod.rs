@@ -166,9 +166,9 @@ pub struct Finding {
     pub severity: Severity,
     /// The other member that it is about.
     pub member: Option<Sid>,
-    /// What distinguishes it from others of its kind, such as a path. It is never shown.
+    /// Distinguishes the finding from others of its kind, for example by a path. It is never shown.
     pub subject: String,
-    /// Since when, ms since 1970.
+    /// When the problem began, ms since 1970.
     pub since_ms: i64,
     /// What is wrong: begins in lower case, without a full stop.
     pub message: String,
@@ -181,7 +181,7 @@ pub struct Finding {
 pub struct Headroom {
     /// The limit, and how much of it is used.
     pub usage: Usage,
-    /// When the limit is reached at the present rate; `None` if the usage does not grow.
+    /// The time until the limit is reached at the current rate; `None` if the usage does not grow.
     pub time_to_limit_ms: Option<u64>,
 }
 
@@ -207,22 +207,23 @@ pub struct MemberHealth {
     pub is_self: bool,
     /// Whether it is up, joining or missing.
     pub presence: MemberState,
-    /// Its role; what the configuration gives it if it is missing.
+    /// The member's role. For a missing member, this is the role in the configuration.
     pub role: DisplayRole,
     /// Since when it is present or missing, ms since 1970.
     pub since_ms: i64,
     /// When it last sent something, ms since 1970.
     pub last_contact_ms: Option<i64>,
-    /// Transactions that it has not acknowledged. Only the server that it learns from knows them,
-    /// and of an observer only while that has replication lag.
+    /// The number of transactions that the member has not acknowledged. It is `None` unless the
+    /// member replicates from this server, and also for an observer that is not lagging.
     pub lag_txns: Option<u64>,
-    /// Whether its configuration has the same voters; `None` if it has not said.
+    /// Whether the member's configuration has the same voters as this server's; `None` if the two
+    /// cannot be compared.
     pub has_same_voters: Option<bool>,
-    /// Where other members reach it.
+    /// The member's first quorum address.
     pub address: String,
-    /// Where clients reach it; empty if the configuration does not say.
+    /// The member's client address; empty if the configuration has none.
     pub client: String,
-    /// The same for clients with TLS.
+    /// The member's TLS client address; empty if the configuration has none.
     pub secure_client: String,
 }
 
@@ -323,15 +324,16 @@ impl Health {
             && !self.are_writes_stuck()
     }
 
-    /// Whether writes have not completed for long. A stall usually concerns all members, so a short
-    /// one must not take all of them out of a load balancer: their clients can still read.
+    /// Whether writes have been stalled for longer than `CRITICAL_DURATION_MS`. A shorter stall
+    /// does not make the server unready. A stall usually affects all members, so a load balancer
+    /// would remove all of them, although their clients can still read.
     fn are_writes_stuck(&self) -> bool {
         self.finding(Kind::WritesStalled).is_some_and(|finding| {
             self.now_ms - finding.since_ms > assess::CRITICAL_DURATION_MS as i64
         })
     }
 
-    /// Whether a reactor has left its clients without answers for long.
+    /// Whether a reactor has been stalled for so long that the finding is critical.
     fn is_reactor_stalled(&self) -> bool {
         self.finding(Kind::ReactorStalled)
             .is_some_and(|finding| finding.severity == Severity::Critical)

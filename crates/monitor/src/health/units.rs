@@ -2,6 +2,7 @@
 
 /// Formats a size: `512 bytes`, `3.5 MiB`.
 pub(super) fn format_size(bytes: u64) -> String {
+    // Each unit with its size as a power of two.
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.into_iter().find(|(_, bits)| bytes >> bits > 0) {
         Some((unit, bits)) => format!("{:.1} {unit}", bytes as f64 / (1u64 << bits) as f64),

@@ -25,21 +25,21 @@ impl Histogram {
         Box::new(Self { counts: [const { AtomicU64::new(0) }; BUCKETS] })
     }
 
-    /// Counts a value `times` times. Only the owning thread may call this: the addition is not
-    /// atomic.
+    /// Counts a value `times` times. Only the owning thread may call this, because the addition is
+    /// a separate load and store.
     pub(super) fn observe(&self, value: i64, times: u64) {
         let cell = &self.counts[bucket(value)];
         cell.store(cell.load(Relaxed) + times, Relaxed);
     }
 
-    /// Forgets everything. Only for the owning thread.
+    /// Sets all counts to 0. Only the owning thread may call this.
     pub(super) fn clear(&self) {
         for cell in &self.counts {
             cell.store(0, Relaxed);
         }
     }
 
-    /// Adds these counts to a reader's own.
+    /// Adds these counts to `merged`. Any thread may call this.
     pub(super) fn add_to(&self, merged: &mut MergedHistogram) {
         for (sum, cell) in merged.counts.iter_mut().zip(&self.counts) {
             *sum += cell.load(Relaxed);
@@ -47,6 +47,7 @@ impl Histogram {
     }
 }
 
+/// Returns the index of the bucket that counts a value.
 fn bucket(value: i64) -> usize {
     let value = value.clamp(0, (1 << TOP_BIT) - 1) as u64;
     if value < EXACT {
@@ -114,7 +115,7 @@ impl MergedHistogram {
         (lower + (position - position.floor()) * (upper - lower) + 0.5).floor() as i64
     }
 
-    /// The smallest value has rank 1.
+    /// Returns the value at a position in ascending order. The smallest value has rank 1.
     fn value_at_rank(&self, rank: u64) -> i64 {
         let mut cumulative = 0;
         for (bucket, count) in self.counts.iter().enumerate() {
@@ -138,7 +139,8 @@ impl Distribution {
         self.0.iter().map(|(_, count)| count).sum()
     }
 
-    /// Returns the values recorded after `earlier`; all of them if there was a reset in between.
+    /// Returns the values recorded after `earlier`. Counts only grow, so a bucket that has shrunk
+    /// or disappeared shows that the metrics were reset in between. All values are returned then.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let mut later = Vec::with_capacity(self.0.len());

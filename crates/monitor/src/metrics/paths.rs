@@ -1,11 +1,14 @@
 //! The busiest paths of the last seconds, in bounded memory.
 //!
-//! Each of two windows counts at most `MAX_PATHS` paths by the space-saving algorithm: a new path
-//! replaces the one with the lowest count and inherits that count as its error, which is subtracted
-//! again when it is shown. A path with more than its share of the requests is always found, and
-//! none is shown with more than it had. `/parent/*` stands for all children of a znode when no
-//! single child has most of them. Under load only one of several requests is sampled, so figures
-//! are accurate to a few percent.
+//! There are two time windows, the current and the previous one. Each counts at most `MAX_PATHS`
+//! paths with the Space-Saving algorithm: in a full window, a new path replaces the one with the
+//! lowest count, and inherits that count. The inherited count only decides which path is evicted
+//! next, and is not reported. A path with more than 1/`MAX_PATHS` of all counts is therefore always
+//! found, and no path is credited with the requests of another.
+//!
+//! Each request is also counted for the sibling pattern `/parent/*`, which stands for all children
+//! of a znode. The pattern is shown unless a single child has most of its requests. Under load,
+//! only a sample of the requests is counted, so the figures are accurate to a few percent.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_replica::meter::PathUse;
@@ -14,13 +17,14 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-/// Paths in a window. Finding the lowest count takes some hundreds of nanoseconds.
+/// The maximum number of paths in a window. An eviction scans all of them, which takes some
+/// hundreds of nanoseconds.
 const MAX_PATHS: usize = 256;
-/// Length of a window. Figures cover the last one to two.
+/// The length of a window. The reported rates cover between one and two windows.
 const WINDOW_MS: u64 = 10_000;
 /// Samples that a window should have. Each costs about a microsecond.
 const SAMPLES_PER_WINDOW: u64 = 4_000;
-/// Factor by which fewer requests are sampled after a window has had enough samples before its end.
+/// The factor by which the sample interval grows when a window exceeds [`SAMPLES_PER_WINDOW`].
 const DOWNSAMPLING_FACTOR: u32 = 4;
 /// At least one of this many requests is sampled.
 const MAX_SAMPLE_INTERVAL: u32 = 1 << 20;
@@ -40,7 +44,7 @@ pub struct PathRate {
 struct Counts {
     reads: u64,
     writes: u64,
-    /// The count of the path that it has replaced.
+    /// The count of the path that was evicted to make room for this one.
     inherited: u64,
 }
 
@@ -67,6 +71,7 @@ fn write_sibling_pattern(path: &str, pattern: &mut String) -> bool {
 struct Window {
     paths: HashMap<Box<str>, Counts>,
     samples: u64,
+    /// The number of requests that the samples stand for.
     represented_requests: u64,
     /// Reused by [`write_sibling_pattern`].
     pattern: String,
@@ -119,7 +124,7 @@ struct Windows {
     previous_ms: u64,
 }
 
-/// The counters of the busiest paths. No other lock may be taken while theirs is held.
+/// Counts requests by path. No other lock may be taken while the lock of `windows` is held.
 pub struct BusyPaths {
     windows: Mutex<Windows>,
     sample_interval: AtomicU32,
@@ -146,13 +151,16 @@ impl BusyPaths {
         self.sample_interval.load(Ordering::Relaxed)
     }
 
-    /// Adds samples. `each` is called with a function that takes a path, its use and the number of
-    /// requests.
+    /// Adds samples under one lock. `each` is called once with a function, which it calls for every
+    /// sample with the path, whether it was read or written, and the number of requests it stands
+    /// for.
     pub fn record(&self, now_ms: u64, each: impl FnOnce(&mut dyn FnMut(&str, PathUse, u32))) {
         let mut windows = self.windows_at(now_ms);
         each(&mut |path, path_use, count| windows.current.record(path, path_use, count));
 
-        // After a sudden load, fewer and fewer requests are sampled until the window ends.
+        // The load has risen since the sample interval was chosen, so the interval is increased.
+        // The sample count is set back to somewhat below the limit, so that the interval grows
+        // again if the remaining samples are used up before the window ends.
         let samples = windows.current.samples;
         if samples > SAMPLES_PER_WINDOW {
             windows.current.samples =

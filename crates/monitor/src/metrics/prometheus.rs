@@ -20,7 +20,7 @@ use oxkeeper_base::unpoisoned;
 use oxkeeper_replica::core::CoreCounts;
 use oxkeeper_zab::ElectionCause;
 
-/// The time that quantiles cover, and the number of steps in which it moves on.
+/// Quantiles cover the last `WINDOW`. The window advances in steps of `WINDOW / STEPS`.
 const WINDOW: Duration = Duration::from_secs(600);
 const STEPS: u32 = 10;
 
@@ -137,11 +137,13 @@ fn write_sample(out: &mut String, name: &str, Sample { suffix, labels, value }: 
 /// Turns readings into families. It keeps earlier distributions for the quantiles.
 #[derive(Default)]
 pub struct Exporter {
+    /// Earlier copies of the cumulative distributions with their times, oldest first. Subtracting
+    /// one from the current distributions gives the values recorded since its time.
     history: Mutex<VecDeque<(Instant, Distributions)>>,
 }
 
 impl Exporter {
-    /// Returns all families but those of the process.
+    /// Returns the families of ZooKeeper's metrics and Oxkeeper's latency histograms.
     pub fn families(
         &self,
         metrics: &Metrics,
@@ -203,7 +205,8 @@ impl Exporter {
     fn earlier(&self, current: &Distributions, now: Instant) -> Distributions {
         let mut history = unpoisoned(self.history.lock());
 
-        // Of the outdated ones the latest stays, so that the window is never too short.
+        // Of the entries that are older than the window, the newest is kept. It marks the start of
+        // the window, which is thus never shorter than `WINDOW`.
         while history.get(1).is_some_and(|(at, _)| now.saturating_duration_since(*at) >= WINDOW) {
             history.pop_front();
         }
@@ -234,7 +237,8 @@ fn push_summary(
     let key = key.map(|key| ("key", key));
     for (quantile, name) in quantiles {
         let labels: Vec<_> = key.into_iter().chain([("quantile", *name)]).collect();
-        // The middle of a bucket may lie outside of the observed values.
+        // A quantile is the middle of a bucket, which may lie outside the range of the observed
+        // values. It is therefore clamped to that range.
         let value = recent.quantile(*quantile);
         let value = if value.is_nan() {
             value
@@ -290,7 +294,8 @@ fn stage_durations(current: &Distributions, reading: &Reading) -> Family {
     family
 }
 
-/// `unit_us` is the unit of the distribution and of the sum, microseconds.
+/// Adds the samples of a histogram, in seconds. `unit_us` is the number of microseconds in one unit
+/// of `distribution` and `sum`.
 fn push_histogram(
     family: &mut Family,
     label: (&'static str, &str),

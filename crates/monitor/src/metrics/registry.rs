@@ -1,8 +1,12 @@
-//! Records metrics in memory of each thread, and merges them for readers.
+//! Records metrics in per-thread memory, and merges them for readers.
 //!
-//! Each thread has a shard with one writer, its [`Recorder`], so that counting needs no atomic
-//! addition. `srst` raises a generation number: each writer clears its own shard before it records
-//! again, and readers skip shards that are behind.
+//! Each thread has a shard, which is its own copy of the metrics. The thread's [`Recorder`] is the
+//! shard's only writer, so counting needs no atomic addition. For the same reason, a reset cannot
+//! clear the shards itself. It increments the generation number instead: each recorder clears its
+//! own shard before it records again, and readers skip shards of an older generation.
+//!
+//! A summary is a distribution of values. A set is a metric with one counter or summary per key,
+//! such as a top-level znode. A term is a period of service under one leader.
 
 mod keyed;
 mod reading;
@@ -32,8 +36,8 @@ const SMALL_VALUE_LIMIT: usize = 16;
 /// Bound on the keys of a set; further keys are not recorded. Without it, clients
 /// could fill the memory by creating top-level znodes.
 const MAX_KEYS: usize = 4096;
-/// Longer keys are not recorded either. A key stays when its znode is deleted, and each response
-/// prints it several times.
+/// Keys longer than this are not recorded. Their length needs a bound because a key is kept even
+/// after its znode is deleted, and each response prints it several times.
 pub(super) const MAX_KEY_BYTES: usize = 512;
 
 /// All metrics of one server. Clones share them.
@@ -48,7 +52,7 @@ pub struct Metrics {
 /// those of [`Metrics::reset_server_stats`].
 const ONE_RESET: u64 = 1 << 32;
 
-/// Whether no reset lies between two generations.
+/// Returns whether no [`Metrics::reset`] was called between two generations.
 fn is_same_reset(a: u64, b: u64) -> bool {
     a / ONE_RESET == b / ONE_RESET
 }
@@ -61,12 +65,14 @@ struct Shared {
     sets: [Mutex<keyed::Cells>; SummarySet::ALL.len()],
     counter_sets: [Mutex<BTreeMap<String, u64>>; CounterSet::ALL.len()],
     lifetime_counters: [AtomicU64; LifetimeCounter::COUNT],
-    /// Every distribution keeps the buckets of its larger values, which only some need otherwise.
+    /// Whether basic summaries also keep a histogram, from which the Prometheus quantiles are
+    /// computed. Advanced summaries always keep one.
     keeps_all: AtomicBool,
     /// The server is a member of an ensemble.
     is_member: AtomicBool,
-    /// A key was not recorded since the metrics were last read. Recorders may hold the tree, so the
-    /// reader writes the warning.
+    /// Whether a key was rejected since the metrics were last read. The warning is logged by the
+    /// next reader, because a recorder may hold the tree lock, under which it must not wait for
+    /// I/O.
     has_dropped_key: AtomicBool,
 }
 
@@ -81,7 +87,8 @@ impl Shared {
         }
     }
 
-    /// Returns whether a set that has `keys` keys accepts this new one.
+    /// Returns whether a set that already has `keys` keys accepts the new key `key`. A rejection is
+    /// noted in `has_dropped_key`.
     fn accepts_key(&self, keys: usize, key: &str) -> bool {
         let has_room = keys < MAX_KEYS && key.len() <= MAX_KEY_BYTES;
         if !has_room && !self.has_dropped_key.load(Relaxed) {
@@ -212,18 +219,19 @@ impl Metrics {
         self.shared.generation.fetch_add(1, Release);
     }
 
-    /// Lets every distribution keep the buckets of its larger values from now on, for Prometheus.
-    /// That costs a few hundred KB per thread.
+    /// Makes all summaries keep a histogram from now on, for the Prometheus quantiles. That costs a
+    /// few hundred KB per thread.
     pub fn keep_all_distributions(&self) {
         self.shared.keeps_all.store(true, Relaxed);
     }
 
-    /// Records from now on what only members of an ensemble have.
+    /// Enables the metrics that only members of an ensemble record.
     pub fn enable_ensemble_metrics(&self) {
         self.shared.is_member.store(true, Relaxed);
     }
 
-    /// The distributions over all threads, as far as they keep their buckets.
+    /// Merges the histograms of all threads. A summary without a histogram contributes only its
+    /// small values.
     pub fn distributions(&self) -> Distributions {
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
@@ -261,7 +269,8 @@ impl Metrics {
         let shards = lock(&self.shared.shards).clone();
         let current = shards_since_reset(&shards, generation);
 
-        // Latencies, packets and response sizes also begin again with each term.
+        // Latencies, packets and response sizes are also reset by `reset_server_stats`, so they are
+        // read only from shards whose whole generation number is current.
         let of_term: Vec<&Shard> = current
             .iter()
             .copied()
@@ -334,8 +343,8 @@ fn shards_since_reset(shards: &[Arc<Shard>], generation: u64) -> Vec<&Shard> {
         .collect()
 }
 
-/// The metrics of one writer. Aligned so that two shards share no cache line, which x86 fetches in
-/// pairs.
+/// The metrics of one writer. x86 fetches 64-byte cache lines in pairs, so a shard is aligned to
+/// 128 bytes to prevent false sharing.
 #[repr(align(128))]
 struct Shard {
     generation: AtomicU64,
@@ -368,8 +377,8 @@ impl Shard {
         }
     }
 
-    /// Clears the shard, on its own thread. The generation is stored last, so that readers see it
-    /// with the cleared values.
+    /// Clears the shard. Only its recorder may call this. The generation is stored last, so that a
+    /// reader that sees the new generation also sees the cleared values.
     #[cold]
     fn clear(&self, generation: u64) {
         self.packets_received.store(0, Relaxed);
@@ -380,7 +389,7 @@ impl Shard {
         }
         self.latency.clear();
 
-        // A new term keeps the other metrics.
+        // The other metrics are cleared only by a full reset, not by `reset_server_stats`.
         if !is_same_reset(self.generation.load(Relaxed), generation) {
             for counter in &self.counters {
                 counter.store(0, Relaxed);
@@ -394,6 +403,7 @@ impl Shard {
     }
 }
 
+/// The last, smallest and largest response size of a shard; -1 before the first response.
 struct SizeCells {
     last: AtomicI64,
     min: AtomicI64,
@@ -414,12 +424,13 @@ impl SizeCells {
 struct SummaryCell {
     /// How often each small value was observed.
     small: [AtomicU64; SMALL_VALUE_LIMIT],
-    /// Count, sum and limits of all other values.
+    /// The count, sum, minimum and maximum of the values that are not counted in `small`.
     count: AtomicU64,
     sum: AtomicI64,
     min: AtomicI64,
     max: AtomicI64,
-    /// Buckets of them, allocated with the first one if the summary needs them.
+    /// The histogram of the values that are not counted in `small`. It is allocated for the first
+    /// such value, if the summary needs percentiles.
     histogram: OnceLock<Box<Histogram>>,
 }
 

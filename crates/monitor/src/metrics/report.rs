@@ -38,7 +38,7 @@ impl fmt::Display for Value<'_> {
 /// The gauges of the running server. The registry fills some of them itself, see `table`.
 #[derive(Clone, Debug)]
 pub struct GaugeValues {
-    /// Whether there is no server, and so no gauges.
+    /// Whether the server is not serving requests. Most gauges are then not exported.
     is_not_serving: bool,
     values: [Option<Value<'static>>; Gauge::ALL.len()],
     sets: [BTreeMap<String, i64>; GaugeSet::ALL.len()],
@@ -55,7 +55,8 @@ impl Default for GaugeValues {
 }
 
 impl GaugeValues {
-    /// Returns the gauges of a member without a leader: as in ZooKeeper, all but one disappear.
+    /// Returns the gauges of a member without a leader. As in ZooKeeper, only
+    /// `outstanding_tls_handshake` is then exported to Prometheus.
     pub fn not_serving() -> Self {
         Self { is_not_serving: true, ..Self::default() }
     }
@@ -65,7 +66,7 @@ impl GaugeValues {
         !self.is_not_serving || gauge == Gauge::OutstandingTlsHandshake
     }
 
-    /// Sets a gauge. One that only some roles have is printed from then on.
+    /// Sets a gauge. A [`GaugeKind::RoleInteger`] gauge is printed only if it has been set.
     pub fn set(&mut self, gauge: Gauge, value: i64) -> &mut Self {
         self.values[gauge.index()] = Some(match gauge.detail() {
             GaugeKind::Decimal => Value::Decimal(value as f64),
@@ -81,7 +82,7 @@ impl GaugeValues {
         self
     }
 
-    /// Sets the gauge of a key, unless that is too long for the name of a metric.
+    /// Sets the gauge of a key. A key that is too long for a metric name is ignored.
     pub fn set_for_key(&mut self, set: GaugeSet, key: &str, value: i64) -> &mut Self {
         if key.len() <= super::registry::MAX_KEY_BYTES {
             self.sets[set.index()].insert(key.to_owned(), value);

@@ -23,9 +23,10 @@ pub(super) enum Framing {
 pub struct Body<'a, 'w> {
     pub(super) wire: &'a mut HttpStream<'w>,
     pub(super) framing: Framing,
+    /// The client has sent `Expect: 100-continue`, and still waits for that interim response.
     pub(super) expects_continue: bool,
     pub(super) deadline: Instant,
-    /// Limit for one read; by default that of the connection.
+    /// Timeout for one read. With `None`, only the connection's idle timeout and `deadline` apply.
     pub(super) read_timeout: Option<Duration>,
     /// The request's priority; `None` once the handler has returned.
     pub(super) priority: Option<Priority>,
@@ -38,7 +39,7 @@ impl Body<'_, '_> {
         self.framing == Framing::Done
     }
 
-    /// Extends the limit for the body, counted from now.
+    /// Sets the deadline for receiving the body to `time` from now.
     pub fn extend_deadline(&mut self, time: Duration) {
         self.deadline = Instant::now() + time;
     }
@@ -52,7 +53,8 @@ impl Body<'_, '_> {
     /// Reads the whole body.
     ///
     /// # Errors
-    /// [`io::ErrorKind::FileTooLarge`] if it exceeds `max_bytes`, or those of the connection.
+    /// [`io::ErrorKind::FileTooLarge`] if the body exceeds `max_bytes`, or any error from reading
+    /// the connection.
     pub fn read_all(&mut self, max_bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
@@ -108,7 +110,8 @@ impl Body<'_, '_> {
         if has_more { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Lets the connection be evicted while the handler waits for the socket.
+    /// Runs `wait`, which blocks on the socket. The connection gives up its handler slot meanwhile,
+    /// and can be evicted. If the handler is still running, a slot is acquired again afterwards.
     fn wait_for_client<T>(
         &mut self,
         wait: impl FnOnce(&mut HttpStream<'_>) -> io::Result<T>,
@@ -125,7 +128,8 @@ impl Body<'_, '_> {
             return Err(io::ErrorKind::InvalidData.into());
         }
 
-        // Reading continues here after a timeout.
+        // The CRLF has been consumed. If the next read times out and the handler retries, the retry
+        // must not expect the CRLF again.
         self.framing = Framing::ChunkSize { after_chunk: false };
         let size = parse_chunk_size(&self.read_line()?).ok_or(io::ErrorKind::InvalidData)?;
         if size > 0 {

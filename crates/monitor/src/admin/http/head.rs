@@ -17,11 +17,11 @@ pub(super) struct Head {
     pub(super) expects_continue: bool,
 }
 
-/// Why a request has no head.
+/// Why the head of a request could not be read.
 pub(super) enum HeadError {
-    /// It is answered with this status.
+    /// The request is invalid or too slow, and is answered with this HTTP status.
     Refused(u16),
-    /// The connection has ended.
+    /// The connection was closed or has failed, so no response is sent.
     Broken(io::Error),
 }
 
@@ -55,8 +55,8 @@ pub(super) fn read_head(
     }
 }
 
-/// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
-/// refusal.
+/// Parses a head, and returns it with its length in bytes; `None` if it is incomplete. The error is
+/// the HTTP status with which the request is rejected.
 fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -88,8 +88,8 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
 
     let asks_to_close = values(&headers, "connection")
         .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case("close")));
-    // An HTTP/1.0 client waits for the end of the connection unless the response confirms
-    // `keep-alive`, which ours never do.
+    // HTTP/1.0 connections are always closed. Such a client reuses a connection only if the
+    // response has `Connection: keep-alive`, and this server never sends that header.
     let keep_alive = is_http_1_1 && !asks_to_close;
     let expects_continue = is_http_1_1
         && values(&headers, "expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
@@ -106,7 +106,8 @@ fn values<'a>(headers: &'a [(String, String)], name: &'a str) -> impl Iterator<I
     headers.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
-/// Returns how the body is delimited. The error is the status of a refusal.
+/// Returns how the body is delimited. The error is the HTTP status with which the request is
+/// rejected.
 fn parse_framing(headers: &[(String, String)]) -> Result<Framing, u16> {
     let lengths: Vec<&str> = values(headers, "content-length").collect();
     let codings: Vec<&str> = values(headers, "transfer-encoding").collect();

@@ -4,6 +4,7 @@
 use oxkeeper_base::unpoisoned;
 use std::sync::{Condvar, Mutex, MutexGuard};
 
+/// The state that all HTTP ports of the process share.
 struct Traffic {
     is_paused: bool,
     /// Requests in progress.
@@ -17,7 +18,8 @@ fn traffic() -> MutexGuard<'static, Traffic> {
     unpoisoned(TRAFFIC.lock())
 }
 
-/// No connection is accepted until this is dropped. There is one at a time.
+/// Keeps all HTTP ports from accepting connections until it is dropped. Only one `Pause` may exist
+/// at a time.
 pub struct Pause(());
 
 impl Pause {
@@ -44,7 +46,7 @@ pub(super) fn is_active() -> bool {
     traffic().is_paused
 }
 
-/// Counts a request until it is dropped.
+/// Counts a request as in progress until the guard is dropped.
 pub(super) struct RequestGuard(());
 
 impl RequestGuard {
@@ -53,7 +55,7 @@ impl RequestGuard {
         Self(())
     }
 
-    /// Waits for the end of a pause first.
+    /// Blocks while a pause is active, and then counts a request.
     pub(super) fn after_pause() -> Self {
         let resumed = RESUMED.wait_while(traffic(), |traffic| traffic.is_paused);
         unpoisoned(resumed).requests += 1;

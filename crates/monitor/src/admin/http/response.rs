@@ -84,7 +84,7 @@ fn format_head(response: &Response, length: u64, mode: ResponseMode, is_tls: boo
         }
     }
     if is_tls {
-        // As Jetty: browsers come back over TLS only.
+        // Like ZooKeeper's Jetty, tell browsers to use only HTTPS for this host from now on.
         head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
     }
 
@@ -131,11 +131,12 @@ fn send_stream(
         let requested_at = Instant::now();
         let Some(mut chunk) = stream.next_body_chunk()? else { break };
 
-        // Only the time spent waiting for the client counts against its minimum rate.
+        // The deadline is extended by the time that the server took to produce the chunk, which is
+        // not the client's fault, and by the time that the chunk takes at the minimum rate.
         deadline += requested_at.elapsed()
             + Duration::from_micros(chunk.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
 
-        // An empty chunk would end the body.
+        // In chunked encoding, a chunk of size 0 marks the end of the body, so none is sent here.
         if is_chunked && !chunk.is_empty() {
             chunk = [format!("{:x}\r\n", chunk.len()).as_bytes(), &chunk, b"\r\n"].concat();
         }

@@ -4,6 +4,9 @@
 //! slot). The number of working connections is limited. At the connection limit, a new connection
 //! evicts the waiting one that is furthest behind the minimum transfer rate. Fresh requests and
 //! transfers that keep that rate therefore outlast clients that stall or trickle.
+//!
+//! A handler slot is the permission to be working. A [`Slot`], in contrast, is a connection's entry
+//! in the table, which it holds until it is closed.
 
 use super::MIN_BYTES_PER_SECOND;
 use crate::log_limiter::SharedLogLimiter;
@@ -27,9 +30,11 @@ const EVICTION_TIMEOUT: Duration = Duration::from_millis(100);
 /// A request's priority for a handler slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Priority {
-    /// May use seven eighths of the slots.
+    /// May start to work while fewer than 7/8 of the connection limit are working.
     Normal,
-    /// May use another sixteenth. These probes take the core lock, so they can pile up too.
+    /// May use a further 1/16 of the connection limit, so that normal requests cannot block
+    /// readiness probes. The probes need a limit too: they take the core lock, and pile up while it
+    /// is held.
     Readiness,
     /// Never waits, since its handler takes no lock.
     Liveness,
@@ -74,9 +79,11 @@ struct Entry {
     stream: Arc<TcpStream>,
     peer: SocketAddr,
     state: State,
-    /// When the current request or response began, plus the time that its bytes so far would have
-    /// taken at the minimum rate. Never in the future: the kernel's buffers take megabytes for a
-    /// client that reads nothing.
+    /// Measures how far the connection is behind the minimum transfer rate: the earlier, the
+    /// further. It is the start of the current request or response, plus the time that the bytes
+    /// transferred so far would take at that rate. It is capped at the current time, because the
+    /// kernel buffers megabytes even for a client that reads nothing, which would earn that client
+    /// a long credit.
     credited_until: Instant,
     /// Memory of the response that is being sent.
     response_bytes: usize,
@@ -86,7 +93,7 @@ struct Entry {
 enum State {
     Waiting,
     Working,
-    /// Its socket is shut down, and its thread is about to end.
+    /// The socket is shut down, and the connection's thread is about to exit.
     Evicted,
 }
 
@@ -186,7 +193,8 @@ impl Slot {
         self.begin_response(0);
     }
 
-    /// Restarts it for a response that holds `bytes` of memory, and enforces [`MAX_UNSENT_BYTES`].
+    /// Restarts the measurement of the transfer rate for a response that holds `bytes` of memory.
+    /// Evicts stalled readers while all responses together exceed [`MAX_UNSENT_BYTES`].
     pub(super) fn begin_response(&self, bytes: usize) {
         static STALLED_READER: SharedLogLimiter = SharedLogLimiter::new();
 
@@ -226,10 +234,10 @@ impl Slot {
         entry.credited_until = (entry.credited_until + credit).min(Instant::now());
     }
 
-    /// Waits for the connection's turn to work. It is not evicted until [`Self::end_work`].
+    /// Waits for a handler slot. The connection then cannot be evicted until [`Self::end_work`].
     ///
     /// # Errors
-    /// It has been evicted.
+    /// The connection was evicted before it got a handler slot.
     pub(super) fn begin_work(&self, priority: Priority) -> io::Result<()> {
         let must_wait = |table: &mut Table| {
             self.entry(table).state == State::Waiting
@@ -246,7 +254,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Notes that the connection waits for its client again.
+    /// Releases the handler slot. The connection counts as waiting again, and can be evicted.
     pub(super) fn end_work(&self) {
         let mut table = self.slots.table();
         let entry = self.entry(&mut table);

@@ -18,10 +18,12 @@ const READ_BYTES: usize = 16 << 10;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_LINGER_READS: usize = 64;
 
-/// A socket with the bytes that have been read and not used yet.
+/// The socket of a connection, with its TLS session and its input buffer.
 pub(super) struct HttpStream<'a> {
     pub(super) stream: &'a TcpStream,
+    /// Plaintext that has been received but not consumed yet.
     pub(super) buffer: Vec<u8>,
+    /// The longest time that one read or write may block.
     pub(super) idle_time: Duration,
     /// `None` on a plaintext connection.
     pub(super) tls: Option<Session>,
@@ -74,7 +76,8 @@ impl HttpStream<'_> {
             self.tls = None;
         }
 
-        // After an error this is the alert that tells the client why.
+        // The TLS output is sent even if `receive` has failed: it then holds the alert that tells
+        // the client the reason.
         self.write(&unsent, deadline)?;
         outcome.map_err(io::Error::other)
     }
@@ -84,6 +87,7 @@ impl HttpStream<'_> {
         self.tls.as_ref().and_then(Session::peer)
     }
 
+    /// Sends plaintext, which is encrypted first on a TLS connection.
     pub(super) fn send(&mut self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
         for chunk in bytes.chunks(CHUNK_BYTES) {
             match &mut self.tls {
@@ -98,6 +102,7 @@ impl HttpStream<'_> {
         Ok(())
     }
 
+    /// Writes bytes to the socket as they are, without encrypting them.
     pub(super) fn write(&self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
         let mut stream = self.stream;
         for chunk in bytes.chunks(CHUNK_BYTES) {
@@ -132,7 +137,8 @@ pub(super) fn serve_requests(
         }
         in_progress.get_or_insert_with(RequestGuard::begin);
 
-        // A connection without a thread serves one request, and all others wait for it.
+        // `max_requests` is 1 if the accepting thread serves this connection itself. No other
+        // connection is accepted meanwhile, so the short idle timeout also limits the head.
         let head_timeout = if max_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
         let head = match read_head(wire, connection.peer, Instant::now() + head_timeout) {
             Ok(head) => head,
@@ -144,7 +150,8 @@ pub(super) fn serve_requests(
 
         let ends_by_closing =
             matches!(response.content, Content::Stream(_)) && !head.accepts_chunks;
-        // The response does not wait for a body that the handler has not read.
+        // The response is sent before the unread rest of the request body is discarded. Its
+        // `Connection` header therefore depends on whether discarding is expected to succeed.
         let keep_alive = head.keep_alive
             && !ends_by_closing
             && remaining > 0

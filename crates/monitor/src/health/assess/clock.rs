@@ -6,7 +6,8 @@ use oxkeeper_base::duration::precise as duration;
 
 /// A jump of the clock is a finding for this long.
 const CLOCK_JUMP_RETENTION_MS: u64 = 600_000;
-/// A transaction from the future by so much proves that the clocks differ.
+/// The clock is reported if it is further than this behind the leader's. The limit for a clock that
+/// is ahead is larger, because replication lag also makes the leader's timestamps look old.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
 
 pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {

@@ -11,7 +11,8 @@ pub struct ReachedLimit {
     pub option: &'static str,
     /// Its value.
     pub max: usize,
-    /// The last refused client, if the recipient of the report may know it.
+    /// The last refused client; `None` if the reader of the health report is not authorised to see
+    /// it.
     pub client: Option<IpAddr>,
 }
 

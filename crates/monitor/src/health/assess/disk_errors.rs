@@ -1,5 +1,6 @@
-//! The health check `disk-errors`. A server keeps serving as long as it can append to its open
-//! log, but needs new files in the next election.
+//! The health check `disk-errors`: writes to a data directory fail or hang. A server keeps serving
+//! as long as it can append to its open transaction log, so clients notice nothing. But it has to
+//! create files in the next election, and would fail then.
 
 use super::{DraftFinding, waited_ms};
 use crate::health::{Facts, Kind, Repair, Severity};
@@ -8,7 +9,8 @@ use std::collections::BTreeMap;
 /// A write of a few bytes that takes longer is reported as hung.
 const HUNG_MS: u64 = 30_000;
 
-/// A write whose failure does not stop the server. The first failing one is reported.
+/// A kind of write whose failure does not stop the server. If several kinds fail, the first in this
+/// order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskWrite {
     /// A temporary file in each data directory.
@@ -37,7 +39,8 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         return None;
     }
 
-    // `joining` reports this one, as the reason why the server does not serve.
+    // A failure to store the leader's snapshot is reported by the module `joining`, as the reason
+    // why the server does not serve.
     let errors = &facts.disk_errors;
     if errors.leader_snapshot.is_some() {
         return None;
@@ -52,7 +55,8 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         Some((DiskWrite::Snapshot, error)) => {
             format!("snapshots cannot be written to dataDir: {error}")
         }
-        // Synchronising with a leader can keep the files busy for longer.
+        // A hang is reported only while the server is serving, because a sync with the leader can
+        // keep the files busy for longer than `HUNG_MS`.
         None if is_hung && facts.service.is_serving => "a write to a data directory hangs".into(),
         None => return None,
     };

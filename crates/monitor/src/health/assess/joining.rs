@@ -6,7 +6,7 @@ use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms, pending
 use crate::health::{EnsembleFacts, Facts, Kind, MemberHealth, MemberState, Severity};
 use oxkeeper_zab::{JoinStep, Obstacle, Role, Sid};
 
-/// A synchronisation that takes longer is worth a look.
+/// A synchronisation that takes longer than this is a warning instead of a note.
 const LONG_CATCH_UP_MS: u64 = 60_000;
 
 /// Returns why the server does not serve; nothing if it does.
@@ -65,8 +65,9 @@ fn reasons_for_waiting(
         drafts.push(DraftFinding::new(Kind::NoQuorum, severity, message, remedy));
     }
 
-    // The reason for a failed join is kept across retries, but dropped if the server it names is
-    // down.
+    // The obstacle is the reason why the last attempt to join failed, and Zab keeps it across
+    // retries. It is not reported if it names a server that may have gone down since, because it
+    // may then be outdated.
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
     if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
     {
@@ -120,7 +121,8 @@ fn kind_of(obstacle: Obstacle) -> Kind {
     }
 }
 
-/// Describes a step that ends by itself. Without one, the member has its history and applies it.
+/// Describes the current step of joining the ensemble, which normally completes without an
+/// operator. `step` is `None` if the server has synced and is applying the transactions.
 fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFinding {
     const LONG_WAIT_REMEDY: &str = "wait; a large snapshot takes minutes";
     const SHORT_WAIT_REMEDY: &str = "wait; if this persists, check the health of the other servers";

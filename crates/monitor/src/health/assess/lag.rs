@@ -14,8 +14,9 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
     learners.chain(own_finding(ensemble)).collect()
 }
 
-/// Returns the number of transactions that a learner has not confirmed. An observer confirms them
-/// only twice per tick, so a short lag says nothing about it.
+/// Returns the number of transactions that a learner has not acknowledged. An observer reports its
+/// position only twice per tick, so even a healthy one appears to lag briefly. The result for an
+/// observer is therefore `None` until it is late.
 pub(super) fn txn_count(
     facts: &Facts,
     ensemble: &EnsembleFacts,
@@ -29,10 +30,13 @@ pub(super) fn txn_count(
         Some(lag) if lag.position.epoch() == last.epoch() => {
             Some((last.0 - lag.position.0).max(0).unsigned_abs())
         }
+        // The learner is still in an earlier epoch, so only the current epoch is counted.
         Some(_) => Some(last.counter().into()),
     }
 }
 
+/// Returns whether a learner has left a transaction unacknowledged for longer than the grace
+/// period.
 pub(super) fn is_late(facts: &Facts, lag: &LearnerLag) -> bool {
     waited_ms(facts, lag.since_ms) > grace_period_ms(facts)
 }

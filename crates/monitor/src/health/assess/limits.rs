@@ -7,8 +7,9 @@ use crate::health::{Facts, Headroom, Limit, Severity, Usage};
 use oxkeeper_base::duration::precise as duration;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The rate is measured over this time. The transaction log grows in steps of `preAllocSize`, so a
-/// much shorter one would alternate between no growth and a steep one.
+/// The growth rate is measured over this time. The transaction log grows in steps of
+/// `preAllocSize`, so a much shorter window would show no growth between two steps, and steep
+/// growth at each step.
 const WINDOW_MS: u64 = 900_000;
 const SAMPLE_INTERVAL_MS: u64 = 10_000;
 /// No rate is computed from a shorter time.
@@ -77,14 +78,15 @@ fn extrapolate(samples: &VecDeque<Sample>, now_ms: u64, usage: &Usage) -> Option
 }
 
 impl Usage {
-    /// Returns whether 80 % of the limit are used. Counters take years for a tenth of their range,
-    /// and the tree reports them only from 90 % on.
+    /// Returns whether at least 80 % of the limit is used. Sequence and version counters are in
+    /// effect reported from 90 % on, because the tree does not list them earlier: the last tenth of
+    /// their range lasts for years.
     #[must_use]
     pub fn is_near_limit(&self) -> bool {
         u128::from(self.used) * 5 >= u128::from(self.max) * 4
     }
 
-    /// Says how much is used, and what to do.
+    /// Returns a message with the usage and the remedy.
     #[must_use]
     pub fn warning(&self) -> String {
         format!("{}: {}", message(self), remedy(self.limit))
@@ -102,7 +104,8 @@ pub(super) fn finding(
         return None;
     }
 
-    // Clients may exceed this limit without harm for now, so it is never critical.
+    // The limit is not enforced while `oxkeeper.compatibleWith` is set. Exceeding it does no harm
+    // until then, so the finding is never critical.
     if limit == Limit::Ephemerals && facts.is_ephemeral_limit_deferred {
         let message =
             format!("{} that applies once oxkeeper.compatibleWith is removed", message(usage));
@@ -119,7 +122,8 @@ pub(super) fn finding(
         );
     }
 
-    // Only protocol limits can be exceeded, which breaks clients.
+    // A protocol limit that is exceeded breaks clients, which is critical. Memory is not a protocol
+    // limit, so it stays a warning even above its maximum.
     let severity =
         if used > max && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
     let draft = DraftFinding::new(limit.kind(), severity, message, remedy(limit));

@@ -1,5 +1,9 @@
 //! Decides whether each member of the ensemble is up, joining or missing, as far as this server
 //! can tell.
+//!
+//! There are two sources of evidence. The quorum connection links a leader with a learner. The
+//! election connections link the members with each other, and stay open between elections; their
+//! state is in `EnsembleFacts::contacts`. A member's `presence` is its [`MemberState`].
 
 use super::{HealthHistory, age_ms, grace_period_ms, lag, server_lines, waited_ms, wall_ms};
 use crate::health::{DisplayRole, EnsembleFacts, Facts, MemberHealth, MemberState};
@@ -8,7 +12,7 @@ use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberRole, Role, Sid};
 /// Time that a newly started server needs to connect to its peers.
 const FIRST_CONTACT_MS: u64 = 1_000;
 
-/// Describes all members, of which a standalone server has none.
+/// Describes all members of the ensemble. The list is empty on a standalone server.
 pub(super) fn describe_all(facts: &Facts, history: &mut HealthHistory) -> Vec<MemberHealth> {
     let Some(ensemble) = &facts.ensemble else { return Vec::new() };
     let members = ensemble.config.members.iter();
@@ -99,8 +103,9 @@ pub(super) fn presence(
 }
 
 fn learner_presence(facts: &Facts, learner: &LearnerView) -> (MemberState, Option<u64>) {
-    // A learner is silent while it waits for its leader or loads a snapshot, and until this leader
-    // has begun to ping it.
+    // Silence does not mean that a learner is missing until it has synced: it sends nothing while
+    // it waits for the leader or loads a snapshot. After that it only answers PINGs, so its silence
+    // is counted no earlier than from when this server began to serve.
     if !learner.is_synced {
         return (MemberState::Joining, None);
     }
@@ -117,12 +122,15 @@ fn learner_presence(facts: &Facts, learner: &LearnerView) -> (MemberState, Optio
 fn is_uninformed(facts: &Facts, ensemble: &EnsembleFacts) -> bool {
     let service = &facts.service;
 
-    // A member that comes back connects to voters only. So an observer knows who is gone only when
-    // it has lost its leader, and has had the time to connect to the voters.
+    // A restarted member opens election connections only to voters, so an observer's connection to
+    // it can stay closed although it runs. An observer connects to the voters itself when it loses
+    // its leader. Its connections are thus evidence only after it has not served for the grace
+    // period.
     let is_uninformed_observer = !ensemble.config.is_voter(ensemble.me)
         && (service.is_serving || waited_ms(facts, service.since_ms) <= grace_period_ms(facts));
 
-    // A busy host opens the election port late, and the first connections may replace each other.
+    // Just after this server's start, a closed connection is no evidence either: a busy host opens
+    // the election port late, and the first connections of two servers may replace each other.
     let is_starting =
         !service.is_serving && age_ms(facts, facts.started_ms) <= grace_period_ms(facts);
     is_uninformed_observer || is_starting
@@ -146,8 +154,10 @@ fn presence_by_election_connection(
         _ if ensemble.leader == Some(sid) && facts.service.is_serving => (MemberState::Up, None),
         Some(contact) if !contact.is_connected && is_uninformed => (MemberState::Unknown, None),
         Some(contact) if !contact.is_connected => (MemberState::Missing, Some(contact.changed_ms)),
-        // It has time to connect after an election, its start, or a pause. Observers may learn from
-        // another member.
+        // This server leads, and the voter is running but is not its learner. The voter counts as
+        // joining for a grace period, from the latest of: the start of this leader's service, the
+        // opening of the election connection, the voter's first request for a leader, and the end
+        // of a process pause. Observers are exempt, because they may replicate from a follower.
         Some(contact) if is_leading && is_voter => {
             let asked_ms = ensemble.joining_servers.get(&sid).map_or(0, |it| it.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
@@ -156,7 +166,9 @@ fn presence_by_election_connection(
                 false => (MemberState::Joining, None),
             }
         }
-        // A paused process keeps its connections open but sends no votes.
+        // During an election, an open connection is not enough: a paused process keeps its
+        // connections open. A voter counts as missing if it has sent nothing since this server
+        // stopped serving, and the grace period is over.
         Some(contact) if is_electing && is_voter => {
             let is_silent = contact
                 .last_contact_ms

@@ -1,10 +1,13 @@
-//! The health check `membership`: how serious a wait of `oxkeeper.autoReconfig` is.
+//! The health check `membership`: reports what `oxkeeper.autoReconfig` is waiting for. The finding
+//! is a note at first, and becomes a warning or critical if the same wait outlasts its grace
+//! period.
 
 use super::{DraftFinding, HealthHistory, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::membership::Wait;
 
-/// DNS caches and the kubelet's delivery of a ConfigMap make a normal rollout wait up to this long.
+/// The grace period for waits that are normal in a Kubernetes rollout. DNS caches and the kubelet's
+/// delivery of a ConfigMap can delay a change for this long.
 pub(super) const ROLLOUT_GRACE_MS: u64 = 180_000;
 
 pub(super) fn finding(facts: &Facts, history: &HealthHistory) -> Option<DraftFinding> {

@@ -17,12 +17,14 @@ pub(super) fn finding(facts: &Facts, history: &mut HealthHistory) -> Option<Draf
     }
     let since_ms = *history.non_voter_since_ms.get_or_insert(facts.now.mono_ms);
 
-    // The check `membership` says what `oxkeeper.autoReconfig` waits for.
+    // While `oxkeeper.autoReconfig` is waiting, the check `membership` already reports the cause. A
+    // server that is stopping needs no finding.
     if facts.service.is_stopping || facts.membership_wait.is_some() {
         return None;
     }
 
-    // A server follows shortly before it is added, and after it is removed.
+    // It is normal to follow without a vote for a short time: before a reconfiguration adds the
+    // server, and after one has removed it.
     let grace_ms =
         if ensemble.has_auto_reconfig { ROLLOUT_GRACE_MS } else { grace_period_ms(facts) };
     if waited_ms(facts, since_ms) <= grace_ms {
@@ -34,7 +36,8 @@ pub(super) fn finding(facts: &Facts, history: &mut HealthHistory) -> Option<Draf
 }
 
 fn follows_without_vote(ensemble: &EnsembleFacts) -> bool {
-    // As in ZooKeeper, an observer becomes a follower when it adopts a configuration without it.
+    // As in ZooKeeper, an observer takes the role of a follower when it adopts a configuration that
+    // does not list it. Such a server was never meant to vote, so it is not reported.
     if ensemble.role != Role::Following || ensemble.is_unlisted_observer {
         return false;
     }

@@ -1,5 +1,6 @@
-//! Explains an election that waits for the voters of a pending configuration. No active file lists
-//! them, so an operator would not know that they are needed.
+//! Explains an election that waits for the voters of a pending configuration, which is one that was
+//! proposed but is not known to be committed. The active configuration may not list these voters,
+//! so an operator would not know that they are needed.
 
 use super::joining::servers_are;
 use super::members::presence;

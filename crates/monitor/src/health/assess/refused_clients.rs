@@ -29,7 +29,8 @@ pub struct OversizedRequests {
     pub last_ms: u64,
     /// The length of the last one.
     pub bytes: u64,
-    /// Its session and host, if the recipient of the report may know them.
+    /// The session and host of the last request; `None` if the reader of the health report is not
+    /// authorised to see them.
     pub client: Option<(SessionId, IpAddr)>,
 }
 
@@ -42,7 +43,8 @@ pub struct SessionAhead {
     pub first_ms: u64,
     /// When it was last refused.
     pub last_ms: u64,
-    /// The session and its host, if the recipient of the report may know them.
+    /// The session and its host; `None` if the reader of the health report is not authorised to see
+    /// them.
     pub client: Option<(SessionId, IpAddr)>,
 }
 
@@ -71,7 +73,8 @@ pub(super) fn oversized_requests(facts: &Facts) -> Option<DraftFinding> {
 }
 
 pub(super) fn sessions_ahead(facts: &Facts) -> Option<DraftFinding> {
-    // A server that was paused has had no chance to catch up.
+    // A session is stuck if it has been refused for `MIN_REFUSED_MS` and is still retrying. Time
+    // before the end of a process pause does not count, since a paused server cannot catch up.
     let is_stuck = |session: &&SessionAhead| {
         let since_ms = session.first_ms.max(facts.unpaused_since_ms);
         session.last_ms >= since_ms + MIN_REFUSED_MS && !session.is_stale(facts.now.mono_ms)

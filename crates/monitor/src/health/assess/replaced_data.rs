@@ -1,12 +1,13 @@
-//! The health check `data-replaced`. A member yields to its leader after a digest mismatch, but
-//! cannot know that the leader is right. Its old files may have the only copy of some writes.
+//! The health check `data-replaced`. After a digest mismatch, a member replaces its data with the
+//! leader's snapshot. It cannot know whether the leader's data is the correct one, so its old files
+//! may have the only copy of some writes.
 
 use super::{DraftFinding, age_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_proto::Zxid;
 
 const RETENTION_MS: u64 = 24 * 3_600_000;
-/// Without purging, a directory can have thousands of files.
+/// The message names only this many of the newest files. Without purging, there can be thousands.
 const MAX_NAMED_FILES: usize = 4;
 
 const REMEDY: &str = "copy these files before a purge deletes them, because the leader may have \
@@ -40,7 +41,8 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
     }
 
     let draft = DraftFinding::new(Kind::DataReplaced, Severity::Warning, message, REMEDY);
-    // The subject makes the log report each replacement.
+    // Findings with different subjects count as different findings. With the zxid as the subject, a
+    // second replacement is logged even while the first is still reported.
     Some(draft.since(*replaced_ms).with_subject(mismatch.to_string()))
 }
 

@@ -65,7 +65,8 @@ fn sasl_without_jaas(facts: &Facts) -> Option<DraftFinding> {
     Some(DraftFinding::new(Kind::SaslUnconfigured, Severity::Warning, message, JAAS_REMEDY))
 }
 
-/// Reports a certificate as long as its host is that of a member.
+/// Reports a certificate that does not match its host. Returns `None` if no member has that host
+/// any more.
 fn hostname_mismatch(
     mismatch: &HostnameMismatch,
     ensemble: &EnsembleFacts,
@@ -84,6 +85,7 @@ fn hostname_mismatch(
         HOSTNAME_REMEDY,
     );
 
-    // The host does not tell members on one machine apart.
+    // The finding names a member only if that is another server, and the only one on this host. The
+    // mismatch records just the host, which does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.for_member(sid) })
 }

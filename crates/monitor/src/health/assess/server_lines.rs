@@ -43,8 +43,9 @@ impl Ports {
         Self(member.addresses.iter().map(|at| (at.quorum_port, at.election_port)).collect())
     }
 
-    /// The order of the addresses does not matter, and a line may omit some, as for a network that
-    /// its server is not attached to.
+    /// Returns whether the shorter list has a pair of ports that the longer one lacks. The order of
+    /// the addresses does not matter. A line may also omit addresses, for example those of a
+    /// network that its server is not attached to.
     fn conflicts_with(&self, other: &Self) -> bool {
         let has_stray_ports = |shorter: &Self, longer: &Self| {
             shorter.0.len() <= longer.0.len() && shorter.0.iter().any(|it| !longer.0.contains(it))
@@ -62,7 +63,8 @@ impl Ports {
 pub(super) fn comparable(ensemble: &EnsembleFacts, sid: Sid) -> Option<&AnnouncedConfig> {
     let contact = ensemble.contacts.get(&sid)?;
 
-    // A server that restarts with corrected lines sends its votes only to voters.
+    // The other server may have restarted with corrected lines. It would send its new votes only to
+    // voters, so a non-voter that has lost the connection may hold an outdated configuration.
     if !contact.is_connected && !ensemble.config.is_voter(ensemble.me) {
         return None;
     }
@@ -93,7 +95,9 @@ pub(super) fn findings(ensemble: &EnsembleFacts, sid: Sid) -> Vec<DraftFinding> 
     drafts
 }
 
-/// Both servers word a conflict alike, so that `status` prints it once.
+/// Describes the `server.N` lines whose ports differ between this server and `other`. The lower
+/// server id always comes first, so both servers produce the same text, and `status` prints it
+/// once.
 fn port_conflicts(ensemble: &EnsembleFacts, other: Sid) -> Option<String> {
     let announced = comparable(ensemble, other)?;
 

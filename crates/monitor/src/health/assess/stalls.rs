@@ -1,4 +1,7 @@
 //! The health checks `writes-stalled`, `reactor-stalled` and `output-backlog`.
+//!
+//! A reactor is a thread that serves client connections, and a turn is one iteration of its event
+//! loop. All times are on the monotonic clock.
 
 use super::{CRITICAL_DURATION_MS, DraftFinding, GRACE_PERIOD_MS, age_ms};
 use crate::health::{Facts, Kind, Severity};
@@ -9,7 +12,9 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
     let service = &facts.service;
     let ensemble = facts.ensemble.as_ref();
 
-    // The leader checks twice per tick, so it notices a stall within the same time.
+    // The leader looks for a stall once per PING round, which is half a tick. It therefore notices
+    // a stall up to half a tick after the threshold. The threshold is at least one tick, so 1.5
+    // times the threshold includes that delay.
     let longest_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
     let since_ms = facts
         .write_pending_since_ms
@@ -41,8 +46,10 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
     Some(DraftFinding { since_ms, ..draft })
 }
 
+/// Reports a reactor whose current turn has lasted longer than [`GRACE_PERIOD_MS`].
 pub(super) fn reactors(facts: &Facts) -> Option<DraftFinding> {
-    // A pause of the whole process does not count as a stall.
+    // A pause of the whole process, as by SIGSTOP, also makes a turn long, although the reactor is
+    // not stuck. So only the part of the turn after the last pause counts.
     let turn_ms = facts.longest_turn_ms.min(age_ms(facts, facts.unpaused_since_ms));
     if turn_ms <= GRACE_PERIOD_MS {
         return None;
@@ -61,8 +68,11 @@ pub(super) fn reactors(facts: &Facts) -> Option<DraftFinding> {
     Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
 }
 
+/// Reports that the replies and watch events which wait to be sent to clients have exceeded their
+/// memory budget, `oxkeeper.maxUnsentBytes`, for several seconds.
 pub(super) fn output_backlog(facts: &Facts) -> Option<DraftFinding> {
-    /// A shorter overrun is a burst that clients absorb.
+    /// The budget must be exceeded for this long. A shorter excess is only a burst of output, which
+    /// ends when the clients have read it.
     const SUSTAINED_MS: u64 = 3_000;
 
     let since_ms =

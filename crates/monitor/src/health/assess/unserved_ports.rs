@@ -8,7 +8,7 @@ use crate::health::{Kind, Severity};
 pub struct UnservedPort {
     /// Its number in the configuration.
     pub port: u16,
-    /// What it is for, to precede the word "port": `AdminServer`. No two ports have the same.
+    /// The port's purpose, such as `AdminServer`. It is unique, and precedes "port" in the message.
     pub purpose: &'static str,
     /// Why it could not be opened.
     pub reason: String,

@@ -16,7 +16,9 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
 
     let mut peers = BTreeSet::new();
     for peer in &facts.unverified_peers {
-        // A new server connects before the reconfiguration that makes it a member.
+        // The certificate is checked again, against the current members. A new server connects
+        // before the reconfiguration that adds it, so it may have become a member since the
+        // handshake.
         let mut addresses = members.values().flat_map(|member| &member.addresses);
         if !addresses.any(|address| peer.certificate.matches_host(&address.host)) {
             peers.insert(format!("{:?} from {}", peer.certificate.subject(), peer.address));

@@ -1,9 +1,9 @@
 //! Distributions by key, such as the bytes read from each top-level znode.
 //!
-//! Clients choose the keys, and a distribution takes up to 4.8 KB. So the server has one table of
-//! them, with one bound. A thread collects its values in a small [`PendingSamples`], which is moved
-//! to the table when it is full, and before the metrics are read or reset. Pending samples are
-//! locked before the table.
+//! Clients choose the keys, and a distribution takes up to 4.8 KB. A table per thread would
+//! multiply that memory, so each set has a single table with a bounded number of keys. A thread
+//! collects its values in a small [`PendingSamples`] buffer, which is flushed to the table when it
+//! is full, and before the metrics are read or reset. Lock order: the buffer first, then the table.
 
 use super::*;
 use std::ops::Range;
@@ -23,7 +23,7 @@ pub(super) struct PendingSamples {
     runs: Vec<Run>,
 }
 
-/// Equal values in a row.
+/// Consecutive samples with the same key and value.
 struct Run {
     /// Position in [`PendingSamples::text`]. Consecutive runs of a key share it.
     key: Range<usize>,
@@ -72,7 +72,8 @@ impl PendingSamples {
 
         self.runs.clear();
         self.text.clear();
-        // A rejected key may be as long as a request.
+        // A key that the table has rejected may be as long as a request. Release the memory that
+        // such a key has made the buffer allocate.
         self.text.shrink_to(2 * MAX_TEXT_BYTES);
     }
 }
@@ -86,7 +87,8 @@ impl Shared {
         lock(&self.sets[set.index()])
     }
 
-    /// Returns what `read` makes of each distribution, by key. Recorders do not wait for `read`.
+    /// Applies `read` to each distribution of a set, and returns the results by key. The table is
+    /// cloned first, so that its lock is not held and recorders do not wait while `read` runs.
     pub(super) fn read_set<T>(
         &self,
         set: SummarySet,

@@ -117,7 +117,8 @@ impl SummaryReading {
             max = 0;
         }
 
-        // The middle of a bucket may lie outside of the observed values.
+        // A quantile is computed from the middles of buckets, which may lie outside the range of
+        // the observed values. It is therefore clamped to that range.
         let quantile = |part| merged.as_ref().map_or(0, |all| all.quantile(part).clamp(min, max));
         let percentiles =
             (detail == Detail::Advanced).then(|| [0.5, 0.95, 0.99, 0.999].map(quantile));
@@ -128,7 +129,7 @@ impl SummaryReading {
 /// Sizes of replies in bytes; -1 before the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseSizes {
-    /// The last one of the first thread that has sent any.
+    /// The size of the last reply. If several threads have sent replies, the first shard's is used.
     pub last: i64,
     /// The smallest.
     pub min: i64,

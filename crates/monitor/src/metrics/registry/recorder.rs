@@ -86,7 +86,8 @@ impl Recorder {
         };
         shard.summaries[summary.index()].observe(|| Detail::Advanced, latency_ms, count);
 
-        // A read waits for the earlier writes of its session, and for nothing else.
+        // On an ensemble member, `read_commitproc_time_ms` is the time for which a read waits for
+        // the earlier writes of its session. A read waits for nothing else, so its latency is used.
         if kind == RequestKind::Read && self.shared.is_member.load(Relaxed) {
             shard.summaries[Summary::ReadCommitProcTime.index()].observe(
                 || Detail::Advanced,
@@ -150,8 +151,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Adds all values: equal ones in a row, which are usual for the requests of a batch, cost as
-    /// much as one.
+    /// Adds all values. Consecutive equal values, which are common among the requests of a batch,
+    /// are recorded in one step.
     #[inline]
     pub fn observe_all(&self, summary: Summary, mut values: impl Iterator<Item = i64>) {
         let Some(mut run) = values.next() else { return };
