@@ -131,7 +131,8 @@ impl Selection {
         let mut selection = Self::default();
         if let Some(text) = non_empty(&query.sort) {
             let found = SortKey::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
-            selection.sort = found.ok_or(BadParameter::Sort)?.0;
+            let (sort_key, _) = found.ok_or(BadParameter::Sort)?;
+            selection.sort = *sort_key;
         }
         if let Some(text) = non_empty(&query.limit) {
             selection.limit = text.parse().map_err(|_| BadParameter::Limit)?;
@@ -224,10 +225,11 @@ impl RateTracker {
             .map(|(client, session)| self.row(now, client, session))
             .collect();
         let listed = top_rows(&rows, selection).into_iter();
+        let (_, sort_name) = SortKey::ALL[selection.sort as usize];
 
         Clients {
             connection_count: clients.len() as u64,
-            sort: SortKey::ALL[selection.sort as usize].1.to_owned(),
+            sort: sort_name.to_owned(),
             clients: listed.map(|at| usage(&rows[at], selection.shows_identities)).collect(),
             addresses: hosts(clients),
         }
@@ -273,7 +275,8 @@ fn top_rows(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<u
     if limit < all.len() {
         let mut listed = Vec::new();
         for (sort_key, _) in SortKey::ALL {
-            listed.extend_from_slice(all.select_nth_unstable_by(limit, order(sort_key)).0);
+            let (top, _, _) = all.select_nth_unstable_by(limit, order(sort_key));
+            listed.extend_from_slice(top);
         }
         all = listed;
     }

@@ -65,7 +65,7 @@ pub fn start(options: &LogOptions, first_line: &str) {
 
     let server_log = ServerLog {
         filter: builder.build(),
-        level: AtomicUsize::new(UNSET),
+        level_override: AtomicUsize::new(NO_LEVEL_OVERRIDE),
         // The console is also the fallback if the file cannot be opened.
         to_console: appenders != Appenders::File || file.is_none(),
         file: file.map(Mutex::new),
@@ -74,12 +74,12 @@ pub fn start(options: &LogOptions, first_line: &str) {
         zone: Zone::local(),
     };
 
-    let mut is_first = false;
+    let mut is_first_call = false;
     let server_log = LOG.get_or_init(|| {
-        is_first = true;
+        is_first_call = true;
         server_log
     });
-    if is_first && log::set_logger(server_log).is_ok() {
+    if is_first_call && log::set_logger(server_log).is_ok() {
         log::set_max_level(server_log.filter.filter());
     }
 
@@ -96,31 +96,33 @@ pub fn start(options: &LogOptions, first_line: &str) {
 /// Overrides the log level; `None` restores the startup level.
 pub fn set_level(level: Option<LevelFilter>) {
     let Some(server_log) = LOG.get() else { return };
-    server_log.level.store(level.map_or(UNSET, |level| level as usize), Ordering::Relaxed);
+    server_log
+        .level_override
+        .store(level.map_or(NO_LEVEL_OVERRIDE, |level| level as usize), Ordering::Relaxed);
     log::set_max_level(level.unwrap_or_else(|| server_log.filter.filter()));
 }
 
 /// Logs a line regardless of the configured log level. `module` is shown as the line's origin.
 pub fn log_unfiltered(level: Level, module: &str, text: &str) {
     let mut record = Record::builder();
-    record.level(level).target(UNFILTERED).module_path(Some(module)).line(Some(0));
+    record.level(level).target(UNFILTERED_TARGET).module_path(Some(module)).line(Some(0));
     log::logger().log(&record.args(format_args!("{text}")).build());
 }
 
 /// The `log` target that marks the records of [`log_unfiltered`], so that they bypass the filter.
-const UNFILTERED: &str = "audit";
+const UNFILTERED_TARGET: &str = "audit";
 
 static USES_STDOUT: AtomicBool = AtomicBool::new(false);
 static LOG: OnceLock<ServerLog> = OnceLock::new();
 /// The value of `ServerLog::level_override` while the startup filter applies.
-const UNSET: usize = usize::MAX;
+const NO_LEVEL_OVERRIDE: usize = usize::MAX;
 
 /// The backend of the `log` macros.
 struct ServerLog {
     /// The startup filter. It only decides which records are enabled, and never writes any.
     filter: env_logger::Logger,
     /// The [`LevelFilter`] from [`set_level`] as a number, or [`NO_LEVEL_OVERRIDE`].
-    level: AtomicUsize,
+    level_override: AtomicUsize,
     to_console: bool,
     file: Option<Mutex<RollingFile>>,
     json: bool,
@@ -131,14 +133,17 @@ struct ServerLog {
 
 thread_local! {
     /// The buffer in which this thread formats a line. Reusing it avoids an allocation per line.
-    static LINE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static LINE_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Log for ServerLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        match self.level.load(Ordering::Relaxed) {
-            _ if metadata.target() == UNFILTERED => true,
-            UNSET => self.filter.enabled(metadata),
+        if metadata.target() == UNFILTERED_TARGET {
+            return true;
+        }
+
+        match self.level_override.load(Ordering::Relaxed) {
+            NO_LEVEL_OVERRIDE => self.filter.enabled(metadata),
             level => metadata.level() as usize <= level,
         }
     }
@@ -148,7 +153,7 @@ impl Log for ServerLog {
             return;
         }
 
-        LINE.with(|line| {
+        LINE_BUFFER.with(|line| {
             // The buffer is already borrowed if an argument of the message logs from its own
             // `Display` implementation. That nested message is dropped.
             let Ok(mut line) = line.try_borrow_mut() else { return };
@@ -386,10 +391,12 @@ pub struct Timestamp<'a>(pub SystemTime, pub &'a Zone);
 
 impl fmt::Display for Timestamp<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(time, zone) = self;
+
         // A clock before 1970 is shown as 1970.
-        let since_epoch = self.0.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let seconds = since_epoch.as_secs() as i64;
-        let local = seconds + i64::from(self.1.offset_seconds(seconds));
+        let local = seconds + i64::from(zone.offset_seconds(seconds));
         let CivilDateTime { year, month, day, hour, minute, second, .. } =
             CivilDateTime::from_epoch_seconds(local);
 

@@ -99,7 +99,8 @@ impl User {
         Self { name: name.or_else(|| variable("USER")), home: home.or_else(|| variable("HOME")) }
     }
 
-    /// Looks up a uid in the text of `/etc/passwd`.
+    /// Looks up a uid in the text of `/etc/passwd`, whose lines are
+    /// `name:password:uid:gid:comment:home:shell`.
     fn find(id: &str, users: &str) -> Self {
         let fields = users
             .lines()

@@ -147,15 +147,15 @@ impl Distribution {
         let mut before = earlier.0.iter().peekable();
 
         for (bucket, count) in &self.0 {
-            let known = match before.peek() {
-                Some((earlier, known)) if earlier == bucket => {
+            let earlier_count = match before.peek() {
+                Some((earlier, earlier_count)) if earlier == bucket => {
                     before.next();
-                    *known
+                    *earlier_count
                 }
                 Some((earlier, _)) if earlier < bucket => return self.clone(),
                 _ => 0,
             };
-            match count.checked_sub(known) {
+            match count.checked_sub(earlier_count) {
                 None => return self.clone(),
                 Some(0) => {}
                 Some(more) => later.push((*bucket, more)),

@@ -50,7 +50,7 @@ struct Counts {
 
 impl Counts {
     /// Returns the requests that were counted for this path itself.
-    fn own(self) -> u64 {
+    fn requests(self) -> u64 {
         self.reads + self.writes
     }
 }
@@ -105,12 +105,13 @@ impl Window {
 
     /// Removes the path with the lowest count, and returns that count.
     fn evict_lowest(&mut self) -> u64 {
-        let lowest = self.paths.iter().min_by_key(|(_, counts)| counts.inherited + counts.own());
+        let lowest =
+            self.paths.iter().min_by_key(|(_, counts)| counts.inherited + counts.requests());
         let Some((path, counts)) = lowest.map(|(path, counts)| (path.clone(), *counts)) else {
             return 0;
         };
         self.paths.remove(&path);
-        counts.inherited + counts.own()
+        counts.inherited + counts.requests()
     }
 }
 
@@ -191,16 +192,17 @@ impl BusyPaths {
         for (path, counts) in sums.iter().filter(|(path, _)| !path.ends_with("/*")) {
             if write_sibling_pattern(path, &mut pattern) {
                 let max = largest.entry(pattern.clone()).or_default();
-                *max = counts.own().max(*max);
+                *max = counts.requests().max(*max);
             }
         }
         let is_reported = |path: &str, counts: &Counts| {
-            !path.ends_with("/*") || largest.get(path).is_none_or(|max| *max * 2 < counts.own())
+            !path.ends_with("/*")
+                || largest.get(path).is_none_or(|max| *max * 2 < counts.requests())
         };
 
         let mut sorted: Vec<(&str, Counts)> =
             sums.into_iter().filter(|(path, counts)| is_reported(path, counts)).collect();
-        sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.own()), *path));
+        sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.requests()), *path));
 
         let rate = |count: u64| count as f64 * 1000.0 / elapsed_ms.max(1000) as f64;
         let row = |(path, counts): (&str, Counts)| PathRate {

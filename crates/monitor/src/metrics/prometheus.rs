@@ -398,18 +398,18 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
 #[must_use]
 pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     let CoreCounts { kept, resubmitted, peer: counts, .. } = counts;
-    let mut found = Family::new(
+    let mut leaders_found = Family::new(
         "oxkeeper_leader_found_total",
         "counter",
         "Times this server found a leader, by the cause of the election.",
     );
     for (cause, count) in ElectionCause::ALL.iter().zip(counts.leaders_found_by_cause) {
-        found.push("", &[("cause", cause.name())], count as f64);
+        leaders_found.push("", &[("cause", cause.name())], count as f64);
     }
 
     let seconds = |ms: u64| ms as f64 / 1000.0;
     vec![
-        found,
+        leaders_found,
         Family::new("oxkeeper_leaderless_seconds_total", "counter", "Total time without a leader.")
             .with_value(seconds(counts.leaderless_ms)),
         Family::new(

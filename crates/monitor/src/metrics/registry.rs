@@ -67,7 +67,7 @@ struct Shared {
     lifetime_counters: [AtomicU64; LifetimeCounter::COUNT],
     /// Whether basic summaries also keep a histogram, from which the Prometheus quantiles are
     /// computed. Advanced summaries always keep one.
-    keeps_all: AtomicBool,
+    keeps_all_histograms: AtomicBool,
     /// The server is a member of an ensemble.
     is_member: AtomicBool,
     /// Whether a key was rejected since the metrics were last read. The warning is logged by the
@@ -80,7 +80,7 @@ impl Shared {
     /// Returns the detail with which a summary is recorded, which Prometheus may have raised.
     #[inline]
     fn detail(&self, detail: Detail) -> Detail {
-        if detail == Detail::Basic && self.keeps_all.load(Relaxed) {
+        if detail == Detail::Basic && self.keeps_all_histograms.load(Relaxed) {
             Detail::Advanced
         } else {
             detail
@@ -167,7 +167,7 @@ impl Metrics {
             sets: Default::default(),
             counter_sets: [const { Mutex::new(BTreeMap::new()) }; CounterSet::ALL.len()],
             lifetime_counters: [const { AtomicU64::new(0) }; LifetimeCounter::COUNT],
-            keeps_all: AtomicBool::new(false),
+            keeps_all_histograms: AtomicBool::new(false),
             is_member: AtomicBool::new(false),
             has_dropped_key: AtomicBool::new(false),
         });
@@ -181,8 +181,8 @@ impl Metrics {
     }
 
     /// Records a rare event, from any thread, under a lock.
-    pub fn record<R>(&self, with: impl FnOnce(&Recorder) -> R) -> R {
-        with(&lock(&self.common))
+    pub fn record<R>(&self, record: impl FnOnce(&Recorder) -> R) -> R {
+        record(&lock(&self.common))
     }
 
     /// Counts for a key of a set: one short lock, for rare events.
@@ -222,7 +222,7 @@ impl Metrics {
     /// Makes all summaries keep a histogram from now on, for the Prometheus quantiles. That costs a
     /// few hundred KB per thread.
     pub fn keep_all_distributions(&self) {
-        self.shared.keeps_all.store(true, Relaxed);
+        self.shared.keeps_all_histograms.store(true, Relaxed);
     }
 
     /// Enables the metrics that only members of an ensemble record.
@@ -271,14 +271,14 @@ impl Metrics {
 
         // Latencies, packets and response sizes are also reset by `reset_server_stats`, so they are
         // read only from shards whose whole generation number is current.
-        let of_term: Vec<&Shard> = current
+        let shards_of_term: Vec<&Shard> = current
             .iter()
             .copied()
             .filter(|shard| shard.generation.load(Acquire) == generation)
             .collect();
 
         let sum = |cell: fn(&Shard) -> &AtomicU64| {
-            of_term.iter().map(|shard| cell(shard).load(Relaxed)).sum()
+            shards_of_term.iter().map(|shard| cell(shard).load(Relaxed)).sum()
         };
         let merge = |detail, cell: &dyn Fn(&Shard) -> &SummaryCell| {
             SummaryReading::merge(detail, current.iter().map(|shard| cell(shard)))
@@ -310,11 +310,11 @@ impl Metrics {
                 .collect(),
             latency: SummaryReading::merge(
                 Detail::Basic,
-                of_term.iter().map(|shard| &shard.latency),
+                shards_of_term.iter().map(|shard| &shard.latency),
             ),
             packets_received: sum(|shard| &shard.packets_received),
             packets_sent: sum(|shard| &shard.packets_sent),
-            response_sizes: of_term
+            response_sizes: shards_of_term
                 .iter()
                 .map(|shard| shard.response_sizes.load())
                 .fold(ResponseSizes::NONE, ResponseSizes::merge),

@@ -119,7 +119,10 @@ impl Body<'_, '_> {
         let slot = self.wire.slot;
         slot.end_work();
         let outcome = wait(self.wire);
-        self.priority.map_or(Ok(()), |priority| slot.begin_work(priority)).and(outcome)
+        if let Some(priority) = self.priority {
+            slot.begin_work(priority)?;
+        }
+        outcome
     }
 
     /// Continues with the next chunk, or ends the body.

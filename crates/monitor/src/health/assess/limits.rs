@@ -115,7 +115,9 @@ pub(super) fn finding(
     }
 
     let mut message = message(usage);
-    if let Some(time_to_limit_ms) = time_to_limit_ms.filter(|_| used < max) {
+    if let Some(time_to_limit_ms) = *time_to_limit_ms
+        && used < max
+    {
         message += &format!(
             " (limit reached in about {} at the current rate)",
             duration(time_to_limit_ms)

@@ -159,8 +159,8 @@ fn presence_by_election_connection(
         // opening of the election connection, the voter's first request for a leader, and the end
         // of a process pause. Observers are exempt, because they may replicate from a follower.
         Some(contact) if is_leading && is_voter => {
-            let asked_ms = ensemble.joining_servers.get(&sid).map_or(0, |it| it.first_ms);
-            let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
+            let first_request_ms = ensemble.joining_servers.get(&sid).map_or(0, |it| it.first_ms);
+            let since_ms = facts.service.since_ms.max(contact.changed_ms).max(first_request_ms);
             match waited_ms(facts, since_ms) > grace_period_ms {
                 true => (MemberState::Missing, None),
                 false => (MemberState::Joining, None),

@@ -11,7 +11,11 @@ use oxkeeper_zab::membership::Wait;
 pub(super) const ROLLOUT_GRACE_MS: u64 = 180_000;
 
 pub(super) fn finding(facts: &Facts, history: &HealthHistory) -> Option<DraftFinding> {
-    let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
+    let wait = facts.membership_wait.as_ref()?;
+    if facts.service.is_stopping {
+        return None;
+    }
+
     let (grace_ms, severity) = match wait {
         Wait::Bootstrap { .. }
         | Wait::Founder(_)

@@ -21,7 +21,11 @@ pub(super) fn describe_wait(facts: &Facts, ensemble: &EnsembleFacts) -> Option<S
     }
 
     let is_missing = |sid: Sid| {
-        sid != ensemble.me && presence(facts, ensemble, sid, None).0 == MemberState::Missing
+        if sid == ensemble.me {
+            return false;
+        }
+        let (state, _since_ms) = presence(facts, ensemble, sid, None);
+        state == MemberState::Missing
     };
     if pending.quorum().is_reached(|sid| !is_missing(sid)) {
         return None;

@@ -15,17 +15,25 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
     // The leader looks for a stall once per PING round, which is half a tick. It therefore notices
     // a stall up to half a tick after the threshold. The threshold is at least one tick, so 1.5
     // times the threshold includes that delay.
-    let longest_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
-    let since_ms = facts
+    let max_wait_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
+
+    // Writes cannot commit while the server is not serving or the process is paused, so the wait
+    // counts only from the end of both.
+    let pending_since_ms = facts
         .write_pending_since_ms
-        .map(|since_ms| since_ms.max(service.since_ms).max(facts.unpaused_since_ms))
-        .filter(|since_ms| age_ms(facts, *since_ms) > longest_ms);
+        .map(|since_ms| since_ms.max(service.since_ms).max(facts.unpaused_since_ms));
+    let stalled_since_ms =
+        pending_since_ms.filter(|since_ms| age_ms(facts, *since_ms) > max_wait_ms);
+
+    // The leader can detect a stall even if no client of this server is writing.
     let is_reported_by_leader = ensemble.is_some_and(|ensemble| ensemble.is_stalled);
-    if !service.is_serving || !(since_ms.is_some() || is_reported_by_leader) {
+    let is_stalled = stalled_since_ms.is_some() || is_reported_by_leader;
+    if !service.is_serving || !is_stalled {
         return None;
     }
 
     let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
+        // A standalone server needs only its own log to commit.
         None => "check the transaction log disk".to_owned(),
         Some((Role::Following | Role::Observing, Some(leader))) if !is_reported_by_leader => {
             format!(
@@ -43,7 +51,7 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
     };
     let draft =
         DraftFinding::new(Kind::WritesStalled, Severity::Critical, "writes are stalled", remedy);
-    Some(DraftFinding { since_ms, ..draft })
+    Some(DraftFinding { since_ms: stalled_since_ms, ..draft })
 }
 
 /// Reports a reactor whose current turn has lasted longer than [`GRACE_PERIOD_MS`].
@@ -75,8 +83,11 @@ pub(super) fn output_backlog(facts: &Facts) -> Option<DraftFinding> {
     /// ends when the clients have read it.
     const SUSTAINED_MS: u64 = 3_000;
 
-    let since_ms =
-        facts.over_budget_since_ms.filter(|ms| facts.now.mono_ms >= ms + SUSTAINED_MS)?;
+    let since_ms = facts.over_budget_since_ms?;
+    if facts.now.mono_ms < since_ms + SUSTAINED_MS {
+        return None;
+    }
+
     let draft = DraftFinding::new(
         Kind::OutputBacklog,
         Severity::Warning,
