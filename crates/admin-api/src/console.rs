@@ -28,6 +28,7 @@ pub struct Overview {
     pub outstanding: u64,
     pub received: u64,
     pub sent: u64,
+    /// The watches of all kinds on this server, as in `zk_watch_count`.
     pub watches: usize,
     pub watched_paths: usize,
     pub reads: Latencies,
@@ -123,7 +124,7 @@ pub struct Elections {
 /// The response of `/api/watches`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Watches {
-    /// The number of all watched paths.
+    /// The number of paths with a watch of any kind on this server.
     pub paths: usize,
     pub watches: Vec<WatchedPath>,
 }
@@ -132,7 +133,13 @@ pub struct Watches {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct WatchedPath {
     pub path: String,
-    pub watchers: u64,
+    /// The connections that watch it. One with several kinds of watches counts once.
+    pub watchers: usize,
+    /// The connections with each kind of watch.
+    pub data: usize,
+    pub children: usize,
+    pub persistent: usize,
+    pub recursive: usize,
 }
 
 /// The response of `/api/largest`.

@@ -10,7 +10,7 @@ export interface Responses {
   node: Znode;
   overview: Overview;
   session: Session;
-  watches: { paths: number; watches: { path: string; watchers: number }[] };
+  watches: { paths: number; watches: WatchedPath[] };
   who: Who;
 }
 
@@ -83,6 +83,15 @@ export interface Incident {
   at_ms: number;
   until_ms: number | null;
   what: string;
+}
+
+export interface WatchedPath {
+  path: string;
+  watchers: number;
+  data: number;
+  children: number;
+  persistent: number;
+  recursive: number;
 }
 
 export interface Largest {

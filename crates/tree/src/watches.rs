@@ -16,7 +16,7 @@ mod reports;
 
 pub use index::WatchIndex;
 pub use reload::WatchKinds;
-pub use reports::WatchSummary;
+pub use reports::{WatchSummary, WatcherCounts};
 
 use self::index::Kind;
 use crate::memory::slab::Slab;

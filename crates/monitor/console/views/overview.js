@@ -92,7 +92,7 @@ export function showOverview(overview) {
   setDefinitions('numbers', {
     Connections: overview.connection_count,
     Sessions: overview.sessions,
-    Watches: overview.watches,
+    'Watches on this server': overview.watches,
     'Outstanding requests': overview.outstanding,
     Znodes: overview.nodes,
     Ephemerals: overview.ephemerals,

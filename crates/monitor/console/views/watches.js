@@ -1,4 +1,4 @@
-// The paths with the most watchers.
+// The paths with the most watchers on this server, by kind of watch.
 
 import * as api from '../api.js';
 import { setTable, setText } from '../dom.js';
@@ -12,9 +12,13 @@ export async function refresh() {
       ? `The ${watches.length} paths with the most watchers, of ${format.number(paths)}`
       : format.count(paths, 'watched path');
 
-  setText('watches-title', title);
+  setText('watches-title', `${title} on this server`);
   setTable('watched', watches, [
     ['Path', patternLink, 'wrap'],
     ['Watchers', row => row.watchers, 'number'],
+    ['Data', row => row.data, 'number'],
+    ['Children', row => row.children, 'number'],
+    ['Persistent', row => row.persistent, 'number'],
+    ['Recursive', row => row.recursive, 'number'],
   ]);
 }

@@ -72,14 +72,24 @@ struct Paths {
     /// that the front has under this key. The front stays registered until all these paths are
     /// removed.
     collisions: Vec<(Key, u8)>,
-    /// Number of keys of [`Kind::Data`].
-    data_count: usize,
+    /// Numbers of keys, by [`Kind`].
+    counts: [usize; 3],
+    /// Number of paths that have keys of both [`Kind::Data`] and [`Kind::Child`].
+    overlap_count: usize,
 }
 
 /// The 54 bits of a path's hash that do not select the shard, and two bits for the [`Kind`]. With a
 /// front's number, a table entry takes eight bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key([u8; 7]);
+
+impl Key {
+    #[inline]
+    fn new(kind: Kind, hash: u64) -> Self {
+        let [_shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
+        Self(key)
+    }
+}
 
 impl Hash for Key {
     #[inline]
@@ -133,7 +143,12 @@ impl WatchIndex {
 
     /// Returns the number of distinct paths in the data tables.
     pub(super) fn data_paths(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().data_count).sum()
+        self.shards.iter().map(|shard| shard.lock().counts[Kind::Data as usize]).sum()
+    }
+
+    /// Returns the number of distinct paths in the data and child tables together.
+    pub(super) fn all_paths(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().path_count()).sum()
     }
 
     /// Registers that a front watches a path. `is_first` says that the front had no path of this
@@ -146,8 +161,11 @@ impl WatchIndex {
             self.recursive_count(path).fetch_add(1, Relaxed);
         }
         let (mut paths, key) = self.lock_shard(kind, hash);
-        if paths.add(key, front) && kind == Kind::Data {
-            paths.data_count += 1;
+        if paths.add(key, front) {
+            paths.counts[kind as usize] += 1;
+            if paths.is_in_other_table(kind, hash) {
+                paths.overlap_count += 1;
+            }
         }
     }
 
@@ -160,8 +178,11 @@ impl WatchIndex {
             self.recursive_count(path).fetch_sub(1, Relaxed);
         }
         let (mut paths, key) = self.lock_shard(kind, hash);
-        if paths.remove(key, front) && kind == Kind::Data {
-            paths.data_count -= 1;
+        if paths.remove(key, front) {
+            paths.counts[kind as usize] -= 1;
+            if paths.is_in_other_table(kind, hash) {
+                paths.overlap_count -= 1;
+            }
         }
     }
 
@@ -182,10 +203,11 @@ impl WatchIndex {
         paths.get(key)
     }
 
-    /// Locks the shard of a path's hash, and returns it with the path's key.
+    /// Locks the shard of a path's hash, and returns it with the path's key. All keys of a path are
+    /// in the same shard.
     fn lock_shard(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
-        let [shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
-        (self.shards[usize::from(shard)].lock(), Key(key))
+        let shard = (hash >> 2) as u8;
+        (self.shards[usize::from(shard)].lock(), Key::new(kind, hash))
     }
 }
 
@@ -196,6 +218,21 @@ impl Shard {
 }
 
 impl Paths {
+    fn path_count(&self) -> usize {
+        self.counts[Kind::Data as usize] + self.counts[Kind::Child as usize] - self.overlap_count
+    }
+
+    /// Returns whether a path in a data table is in a child table too, or the reverse.
+    #[inline]
+    fn is_in_other_table(&self, kind: Kind, hash: u64) -> bool {
+        let other = match kind {
+            Kind::Data => Kind::Child,
+            Kind::Child => Kind::Data,
+            Kind::Descendants => return false,
+        };
+        self.counts[other as usize] > 0 && self.fronts.contains_key(&Key::new(other, hash))
+    }
+
     fn get(&self, key: Key) -> u64 {
         match self.fronts.get(&key) {
             None => 0,

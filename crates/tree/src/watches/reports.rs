@@ -2,7 +2,7 @@
 //! maintained incrementally. Lists are read in batches, between which the caller may release its
 //! lock.
 
-use super::{Kind, Mode, Table, Watches};
+use super::{Kind, Mode, Table, WatchedPath, Watches};
 use crate::tables::id_set::IdSet;
 use crate::tree::reports::path_visit_cost;
 
@@ -16,6 +16,33 @@ pub struct WatchSummary {
     pub paths: usize,
     /// Number of pairs of a watcher and a path.
     pub watches: usize,
+}
+
+/// The numbers of watchers of one path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WatcherCounts {
+    /// Watchers with a watch of any kind. One that has several kinds counts once.
+    pub any: usize,
+    /// Watchers with a standard watch of getData or exists.
+    pub data: usize,
+    /// Watchers with a standard watch of getChildren.
+    pub children: usize,
+    /// Watchers with a persistent watch that is not recursive.
+    pub persistent: usize,
+    /// Watchers with a persistent recursive watch.
+    pub recursive: usize,
+}
+
+impl WatchedPath {
+    /// Counts the watchers in either table. `buffer` saves an allocation for each path.
+    fn count_watchers(&self, buffer: &mut Vec<u32>) -> usize {
+        self.watchers(Table::Child, buffer);
+        buffer.retain(|watcher| !self.is_in(Table::Data, *watcher));
+        let only_in_child_table = buffer.len();
+
+        self.watchers(Table::Data, buffer);
+        only_in_child_table + buffer.len()
+    }
 }
 
 impl Watches {
@@ -54,13 +81,27 @@ impl Watches {
         (set.map_or(0, IdSet::len), set.into_iter().flat_map(IdSet::iter))
     }
 
-    /// Returns the number of watchers of a path in the data table, of any mode.
-    pub fn data_watcher_count(&self, path: &str) -> usize {
-        let mut watchers = Vec::new();
-        if let Some(id) = self.find(path) {
-            self.paths.get(id).watchers(Table::Data, &mut watchers);
+    /// Returns the number of paths with a watch of any kind, in all fronts that share an
+    /// [index](super::WatchIndex).
+    pub fn path_count(&self) -> usize {
+        match &self.index {
+            Some((index, _)) => index.all_paths(),
+            None => self.paths.len() as usize - self.free.len(),
         }
-        watchers.len()
+    }
+
+    /// Returns the numbers of watchers of a path.
+    pub fn watcher_counts(&self, path: &str) -> WatcherCounts {
+        let Some(id) = self.find(path) else { return WatcherCounts::default() };
+        let watched = self.paths.get(id);
+        let count = |table, mode| watched.set(table, mode).map_or(0, IdSet::len);
+        WatcherCounts {
+            any: watched.count_watchers(&mut Vec::new()),
+            data: count(Table::Data, Mode::Standard),
+            children: count(Table::Child, Mode::Standard),
+            persistent: count(Table::Data, Mode::Persistent),
+            recursive: count(Table::Data, Mode::PersistentRecursive),
+        }
     }
 
     /// Returns paths of a watcher in both tables, examining at most `limit`. Some of those may
@@ -121,6 +162,29 @@ impl Watches {
             *budget = budget.saturating_sub(path_visit_cost(&watched.path) + watchers.len() / 4);
             if !watchers.is_empty() {
                 visit(&watched.path, &watchers);
+            }
+        }
+        None
+    }
+
+    /// Visits the paths in both tables, each with its [`WatcherCounts::any`], in the same way as
+    /// [`Self::visit_paths`].
+    pub fn visit_all_paths(
+        &self,
+        from: u32,
+        budget: &mut usize,
+        mut visit: impl FnMut(&str, usize),
+    ) -> Option<u32> {
+        let mut buffer = Vec::new();
+        for id in from..self.paths.len() {
+            if *budget == 0 {
+                return Some(id);
+            }
+            let watched = self.paths.get(id);
+            let count = watched.count_watchers(&mut buffer);
+            *budget = budget.saturating_sub(path_visit_cost(&watched.path) + count / 2);
+            if count > 0 {
+                visit(&watched.path, count);
             }
         }
         None

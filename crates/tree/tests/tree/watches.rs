@@ -207,7 +207,6 @@ fn random_watches_fire_as_in_the_model() {
                 own().map(|k| &*k.1).collect()
             );
             let of_path = || model.0.iter().filter(|(k, _)| !k.0 && k.1 == path);
-            assert_eq!(watches.data_watcher_count(path), of_path().count());
             let persistent: BTreeSet<u32> =
                 of_path().filter(|(_, modes)| modes.contains(&1)).map(|(k, _)| k.2).collect();
             let (count, watchers) = watches.watchers_of(path, Table::Data, Mode::Persistent);
@@ -217,6 +216,20 @@ fn random_watches_fire_as_in_the_model() {
                 next = watches.visit_paths(from, &mut 2, |_, watchers| pairs += watchers.len());
             }
             assert_eq!(pairs, data.len());
+
+            // The console's reports cover both tables.
+            let all_paths: BTreeSet<&str> =
+                model.0.keys().map(|k| &*k.1).chain(others.to_vec()).collect();
+            assert_eq!(watches.path_count(), all_paths.len());
+            let all_pairs: BTreeSet<(&str, u32)> = model.0.keys().map(|k| (&*k.1, k.2)).collect();
+            let watcher_count = all_pairs.iter().filter(|pair| pair.0 == path).count();
+            assert_eq!(watches.watcher_counts(path).any, watcher_count);
+            let mut visited = 0;
+            let mut next = Some(0);
+            while let Some(from) = next {
+                next = watches.visit_all_paths(from, &mut 2, |_, count| visited += count);
+            }
+            assert_eq!(visited, all_pairs.len());
         }
         assert!(fired > 300 && removed > 50, "{fired} events, {removed} removals");
     }

@@ -30,8 +30,7 @@ impl Views {
         // The other locks come before that of the tree.
         let connections = self.connection_count();
         let drop_chance = unpoisoned(dispatcher.reactors[0].front.lock()).connection_drop_chance();
-        let watches: usize =
-            dispatcher.reactors.iter().map(|reactor| reactor.shared.watches().watch_count()).sum();
+        let watches = self.watch_count();
 
         let core = dispatcher.core();
         let outstanding = core.in_flight();

@@ -5,7 +5,7 @@ use crate::operator::admin::{AttachedServer, authorization};
 use crate::operator::client_admin;
 use crate::operator::limits::bypasses_acls;
 use oxkeeper_admin_api::console::{
-    BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, WatchedPath, Watches,
+    BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, Watches,
 };
 use oxkeeper_auth::Identity;
 use oxkeeper_config::AdminConfig;
@@ -36,7 +36,6 @@ pub(super) fn overview(
     let needs = ViewParts {
         connections: true,
         statistics: true,
-        watch_summary: true,
         directory_sizes: true,
         ..ViewParts::default()
     };
@@ -50,6 +49,8 @@ pub(super) fn overview(
     let counts = dispatcher.core().counts();
     let reading = services.metrics.read();
     let quorum = attached.quorum_view();
+    let watches = attached.views.watch_count();
+    let watched_paths = attached.views.watched_path_count();
 
     // Check the ACLs first, because `gather` takes locks of its own.
     let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MAX_BUSY_PATHS);
@@ -83,8 +84,8 @@ pub(super) fn overview(
         outstanding: view.statistics.outstanding,
         received: view.statistics.packets_received,
         sent: view.statistics.packets_sent,
-        watches: view.watch_summary.watches,
-        watched_paths: view.watch_summary.paths,
+        watches,
+        watched_paths,
         reads: latencies(reading.summary(Summary::ReadLatency)),
         updates: latencies(reading.summary(Summary::UpdateLatency)),
         fsyncs: latencies(reading.summary(Summary::FsyncTime)),
@@ -187,10 +188,10 @@ fn busiest_namespaces(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<
 
 pub(super) fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
     // Fetch more than are shown, because ACLs may hide some from this caller.
-    let (paths, counts) = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
-    let visible =
-        counts.into_iter().filter(|(path, _)| authorization::may_see(attached, ids, path));
-    let rows =
-        visible.take(MAX_WATCHED_PATHS).map(|(path, watchers)| WatchedPath { path, watchers });
-    Watches { paths, watches: rows.collect() }
+    let rows = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
+    let visible = rows.into_iter().filter(|row| authorization::may_see(attached, ids, &row.path));
+    Watches {
+        paths: attached.views.watched_path_count(),
+        watches: visible.take(MAX_WATCHED_PATHS).collect(),
+    }
 }
