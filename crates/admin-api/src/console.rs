@@ -205,6 +205,15 @@ pub struct Node {
     /// How many of those come before `children`.
     pub first: usize,
     pub children: Vec<String>,
+    /// One for each of `children`.
+    pub child_marks: Vec<ChildMarks>,
+}
+
+/// What a child list shows beside a name. Both are false if the ACL hides the child's Stat.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct ChildMarks {
+    pub has_children: bool,
+    pub is_ephemeral: bool,
 }
 
 /// Znode data, decoded for reading.

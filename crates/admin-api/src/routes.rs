@@ -84,7 +84,7 @@ queries! {
     /// For a POST to [`Route::LogLevel`].
     LogLevelQuery { level }
     /// For a GET of [`Route::Node`].
-    NodeQuery { path, filter, after, before, parts }
+    NodeQuery { path, order, filter, after, before, parts }
     /// For a POST to [`Route::Node`].
     EditQuery { path, #[serde(rename = "do")] action, version, czxid }
     /// For [`Route::Session`].

@@ -205,6 +205,13 @@ export interface Znode extends Value {
   matching: number;
   first: number;
   children: string[];
+  /** One for each child. A page may outlive a rollback to 0.5.0, which has none. */
+  child_marks?: ChildMarks[];
+}
+
+export interface ChildMarks {
+  has_children: boolean;
+  is_ephemeral: boolean;
 }
 
 export interface Changes {

@@ -25,6 +25,7 @@ mod who;
 
 pub(crate) use clients::may_see_clients;
 pub(crate) use end_session::{EndAction, Operator};
+pub(crate) use who::child_path;
 
 use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;

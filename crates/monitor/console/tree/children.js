@@ -1,10 +1,10 @@
-// One page of a znode's children, with a filter.
+// One page of a znode's children, with a filter and marks for parents and ephemerals.
 
 import { byId, onClick, onSubmit, setList, setText, typedById } from '../dom.js';
 import * as format from '../format.js';
 import { childPath, currentRoute, treeUrl, znodeLink } from '../routes.js';
 
-/** @import { Znode } from '../responses' */
+/** @import { ChildMarks, Znode } from '../responses' */
 
 const MIN_CHILDREN_FOR_FILTER = 10;
 const filterInput = typedById('filter', HTMLInputElement);
@@ -37,7 +37,7 @@ export function showChildren(znode, filter) {
 
   const { children, first, matching } = znode;
   const title = format.count(znode.child_count, 'child', 'children');
-  const links = children.map(name => znodeLink(childPath(znode.path, name), name));
+  const links = children.map((name, at) => childLink(znode.path, name, znode.child_marks?.[at]));
   setText('children-title', znode.may_read ? title : 'Children: permission denied');
   setList('children', links);
 
@@ -47,6 +47,19 @@ export function showChildren(znode, filter) {
   byId('previous').toggleAttribute('disabled', first === 0);
   byId('next').toggleAttribute('disabled', first + children.length >= matching);
   setText('range', rangeText(znode));
+}
+
+/**
+ * The style sheet draws the marks, so they are not copied with a name, and no name can fake them.
+ * @param {string} parent
+ * @param {string} name
+ * @param {ChildMarks} [marks]
+ */
+function childLink(parent, name, marks) {
+  const link = znodeLink(childPath(parent, name), name);
+  if (marks?.has_children) Object.assign(link, { className: 'parent', title: 'Has children' });
+  if (marks?.is_ephemeral) Object.assign(link, { className: 'ephemeral', title: 'Ephemeral' });
+  return link;
 }
 
 /** @param {Znode} znode */

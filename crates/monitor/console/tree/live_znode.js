@@ -5,6 +5,9 @@ import * as api from '../api.js';
 /** @import { Znode } from '../responses' */
 /** @import { Route } from '../routes.js' */
 
+/** A child can become a parent without changing this znode's Stat, so lists are also reread. */
+const POLLS_PER_LISTING = 5;
+
 export class LiveZnode {
   /**
    * The last response with the data and ACL; null if the znode does not exist.
@@ -22,6 +25,7 @@ export class LiveZnode {
    */
   latest = null;
   #isLoaded = false;
+  #pollsSinceListing = 0;
   #queue = Promise.resolve();
 
   /** @param {Route} route */
@@ -41,17 +45,22 @@ export class LiveZnode {
     const parts = this.#isLoaded ? await this.#changedParts() : ['data', 'acl', 'children'];
     if (!parts.length) return;
 
-    this.latest = await read({ path, ...page, parts: parts.join() });
+    this.latest = await read({ path, ...page, order: 'natural', parts: parts.join() });
     this.#isLoaded = true;
     if (!this.latest || parts.includes('data')) this.content = this.latest;
     if (!this.latest || parts.includes('children')) this.listing = this.latest;
+    if (parts.includes('children')) this.#pollsSinceListing = 0;
   }
 
   async #changedParts() {
     const current = await readStat(this.route.path);
+    this.#pollsSinceListing++;
+    const hasMarks = Boolean(this.listing?.children.length);
+    const areMarksOld = hasMarks && this.#pollsSinceListing >= POLLS_PER_LISTING;
+
     const parts = [];
     if (contentKey(current) !== contentKey(this.content)) parts.push('data', 'acl');
-    if (childrenKey(current) !== childrenKey(this.listing)) parts.push('children');
+    if (areMarksOld || childrenKey(current) !== childrenKey(this.listing)) parts.push('children');
     return parts;
   }
 }

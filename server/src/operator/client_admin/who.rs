@@ -127,7 +127,7 @@ struct Caller<'a> {
     permissions: PermissionCache,
 }
 
-pub(super) fn child_path(parent: &str, name: &str) -> String {
+pub(crate) fn child_path(parent: &str, name: &str) -> String {
     match name {
         "" => parent.to_owned(),
         _ => format!("{}/{name}", parent.trim_end_matches('/')),

@@ -3,7 +3,7 @@
 //! As on the client port, data and children require READ, and the Stat and ACL require READ or
 //! ADMIN. Every request carries its own credentials, which are not stored.
 
-use super::children::{Page, PageRequest};
+use super::children::{self, Order, Page, PageRequest};
 use super::value;
 use crate::operator::admin::AttachedServer;
 use crate::operator::admin::authorization::Refusal;
@@ -38,6 +38,11 @@ pub(super) fn show(
     if parts.iter().any(|part| !PARTS.contains(part)) {
         return Err((400, "Invalid `parts` parameter: expected stat, data, acl or children."));
     }
+    let order = match query.order.as_deref() {
+        None | Some("bytes") => Order::Bytes,
+        Some("natural") => Order::Natural,
+        Some(_) => return Err((400, "Invalid `order` parameter: expected bytes or natural.")),
+    };
 
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
@@ -59,6 +64,7 @@ pub(super) fn show(
     let acl: Option<AclList> =
         (may_see_acl && parts.contains(&"acl")).then(|| schemes.mask_digests(node.acl(), ids));
     let page_request = PageRequest {
+        order,
         filter: query.filter.as_deref().unwrap_or_default(),
         after: query.after.as_deref().unwrap_or_default(),
         before: query.before.as_deref().unwrap_or_default(),
@@ -70,6 +76,7 @@ pub(super) fn show(
     } else {
         Page::default()
     };
+    let child_marks = children::marks(&attached.dispatcher, ids, path, &page.names);
 
     let data = data.as_deref();
     let is_truncated = data.is_some_and(|data| data.len() > MAX_DATA_BYTES);
@@ -111,6 +118,7 @@ pub(super) fn show(
         matching: page.matching,
         first: page.first,
         children: page.names,
+        child_marks,
     })
 }
 
