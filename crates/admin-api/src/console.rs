@@ -1,6 +1,6 @@
 //! Response types for the web console's overview, charts, znode browser and change history.
 
-use crate::Session;
+use crate::{MissingMember, Session};
 use serde::{Deserialize, Serialize};
 
 /// The response of `/api/overview`.
@@ -277,6 +277,8 @@ pub struct Changes {
     pub older: Option<String>,
     pub known_since_ms: Option<i64>,
     pub known_since_zxid: Option<String>,
+    /// The members that were asked for the clients of these changes, and could not tell.
+    pub missing: Vec<MissingMember>,
 }
 
 /// An entry in the history of a znode.
@@ -302,6 +304,8 @@ pub struct Change {
     pub session: Option<Session>,
     pub address: Option<String>,
     pub identities: Option<Vec<String>>,
+    /// The server that the client was connected to; `None` on a standalone server.
+    pub member: Option<i64>,
     pub size: Option<usize>,
     pub version: Option<i32>,
     pub is_hidden: bool,

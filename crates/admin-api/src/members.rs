@@ -23,6 +23,7 @@ pub enum Request {
     Lock(Lock),
     Disconnect(Disconnect),
     Close(Close),
+    Authors(Authors),
 }
 
 /// Asks for [`Clients`](crate::clients::Clients).
@@ -126,6 +127,52 @@ pub struct Close {
 #[serde(default)]
 pub struct CloseResponse {
     pub error: Option<String>,
+}
+
+/// Asks for the connections that may have made these transactions.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Authors {
+    pub transactions: Vec<Transaction>,
+}
+
+/// A transaction of a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Transaction {
+    pub session: Session,
+    pub zxid: i64,
+    pub time_ms: i64,
+}
+
+/// The response to [`Authors`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AuthorsResponse {
+    /// For each transaction, the last connection of its session that had begun on this member.
+    pub connections: Vec<Option<SessionConnection>>,
+    /// Why the member cannot tell.
+    pub error: Option<String>,
+}
+
+/// A connection that may have made a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SessionConnection {
+    pub since_ms: i64,
+    /// `None` if the connection had ended before the transaction.
+    pub client: Option<Author>,
+    /// Whether it got a reply with the transaction's zxid or a later one, which shows that the
+    /// client had not left it.
+    pub is_confirmed: bool,
+}
+
+/// A client, with the identities that it had at the time of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Author {
+    pub address: String,
+    pub identities: Vec<String>,
 }
 
 #[cfg(test)]

@@ -26,6 +26,17 @@ const MAX_CACHED: usize = 20_000;
 /// The horizon of the server whose logs are searched. Its notes apply to every transaction found.
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
+/// The last connection of a session that had begun by the time of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedConnection {
+    /// Milliseconds since 1970, by the clock of its server.
+    pub begin_ms: i64,
+    /// Its client, with the identities that it had by then; `None` if the connection had ended.
+    pub client: Option<Arc<Client>>,
+    /// The zxid of its last reply, if it has ended by now and its server has recorded that.
+    pub last_zxid: Option<Zxid>,
+}
+
 /// The session logs of all servers in a search, decoded per session on demand.
 pub(crate) struct Clients {
     index: SessionLogIndex,
@@ -56,6 +67,8 @@ pub(crate) struct SessionClients {
 struct Connection {
     begin_ms: i64,
     end_ms: Option<i64>,
+    /// See [`LoggedConnection::last_zxid`].
+    last_zxid: Option<Zxid>,
     /// The last zxid of the connection's server. A killed server records no disconnect, so a
     /// connection without `end_ms` counts as open only up to this zxid.
     horizon: Zxid,
@@ -111,6 +124,11 @@ impl History<'_> {
         })
     }
 
+    /// Looks up the connection that a session had at a transaction. Reads no transaction log.
+    pub fn connection_at(&self, session: SessionId, at: TxnPosition) -> Option<LoggedConnection> {
+        self.clients().for_session(session).connection_at(at)
+    }
+
     /// Returns the directories whose notes a search has failed to read, each with the reason. The
     /// search shows everything else.
     pub fn session_log_errors(&self) -> &[String] {
@@ -159,9 +177,10 @@ impl SessionClients {
                         connection.clients.push((time_ms, client.into()));
                     }
                 }
-                SessionActivity::Disconnected(address) => {
+                SessionActivity::Disconnected { address, last_zxid } => {
                     if let Some(connection) = known.open_connection(address) {
                         connection.end_ms = Some(time_ms);
+                        connection.last_zxid = last_zxid;
                     }
                 }
                 SessionActivity::Ended { by } => {
@@ -178,7 +197,13 @@ impl SessionClients {
 
     fn connect(&mut self, begin_ms: i64, horizon: Zxid, client: Client) {
         let clients = vec![(begin_ms, client.into())];
-        self.connections.push(Connection { begin_ms, end_ms: None, horizon, clients });
+        self.connections.push(Connection {
+            begin_ms,
+            end_ms: None,
+            last_zxid: None,
+            horizon,
+            clients,
+        });
     }
 
     fn open_connection(&mut self, address: SocketAddr) -> Option<&mut Connection> {
@@ -189,10 +214,14 @@ impl SessionClients {
     /// Returns the client whose connection had the session at a transaction's time, with the
     /// identities that it had by then. Returns `None` if no noted connection was open, since the
     /// session may have been on another server.
-    pub(crate) fn client_at(
+    pub(crate) fn client_at(&self, at: TxnPosition) -> Option<Arc<Client>> {
+        self.connection_at(at)?.client
+    }
+
+    fn connection_at(
         &self,
         TxnPosition { zxid, time_ms }: TxnPosition,
-    ) -> Option<Arc<Client>> {
+    ) -> Option<LoggedConnection> {
         let latest_ms = time_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let started_count = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[started_count.checked_sub(1)?];
@@ -204,7 +233,11 @@ impl SessionClients {
         // An identity of the same millisecond may have been added after the transaction.
         let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
         let (_, client) = authenticated.unwrap_or(&connection.clients[0]);
-        is_open.then(|| client.clone())
+        Some(LoggedConnection {
+            begin_ms: connection.begin_ms,
+            client: is_open.then(|| client.clone()),
+            last_zxid: connection.last_zxid,
+        })
     }
 
     /// Returns the client of the first noted connection, before any authentication.
@@ -227,11 +260,11 @@ mod tests {
         let facts = [
             (100, SessionActivity::Connected(anonymous.clone())),
             (150, SessionActivity::Identified(alice.clone())),
-            (200, SessionActivity::Disconnected(alice.address)),
+            (200, SessionActivity::Disconnected { address: alice.address, last_zxid: None }),
             (300, SessionActivity::Connected(anonymous.clone())),
             // The server notices late that a connection was replaced.
             (400, SessionActivity::Connected(other.clone())),
-            (450, SessionActivity::Disconnected(anonymous.address)),
+            (450, SessionActivity::Disconnected { address: anonymous.address, last_zxid: None }),
         ];
         let notes = facts.map(|(time_ms, activity)| SessionLogEntry {
             session: SessionId(1),

@@ -25,6 +25,7 @@ mod snapshot;
 mod subtree;
 mod walk;
 
+pub use clients::LoggedConnection;
 pub use diff::{Line, difference};
 pub use entry::{Action, Cause, CloseReason, Data, Entry, Event, Gap, Kind, TxnPosition, Value};
 pub use error::Error;

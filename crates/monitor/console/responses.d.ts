@@ -219,9 +219,10 @@ export interface Changes {
   older: string | null;
   known_since_ms: number | null;
   known_since_zxid: string | null;
+  missing?: MissingMember[];
 }
 
-export interface Change extends Omit<Client, 'member'> {
+export interface Change extends Client {
   zxid: string;
   time_ms: number;
   operation: string;

@@ -26,7 +26,7 @@ pub use mirror::mirror;
 pub use queue::Queue;
 pub use writer::{FILE_BYTES, Writer};
 
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{SessionId, Zxid};
 use std::io::Write as _;
 use std::net::SocketAddr;
 
@@ -57,8 +57,13 @@ pub enum SessionActivity {
     Identified(Client),
     /// The client has asked to close the session.
     Closed,
-    /// The connection from this address was closed, but not the session.
-    Disconnected(SocketAddr),
+    /// A connection was closed, but not the session.
+    Disconnected {
+        /// The address of its client.
+        address: SocketAddr,
+        /// The zxid of its last reply, if that is known. Oxkeeper 0.5.0 ignores this field.
+        last_zxid: Option<Zxid>,
+    },
     /// An operator has ended the session.
     Ended {
         /// The name of the operator; may be empty.
@@ -92,7 +97,7 @@ impl SessionLogEntry {
             SessionActivity::Connected(client) => write!(out, "connected {}", client.address),
             SessionActivity::Identified(client) => write!(out, "identified {}", client.address),
             SessionActivity::Closed => write!(out, "closed"),
-            SessionActivity::Disconnected(address) => write!(out, "disconnected {address}"),
+            SessionActivity::Disconnected { address, .. } => write!(out, "disconnected {address}"),
             SessionActivity::Ended { .. } => write!(out, "ended"),
         };
         match activity {
@@ -102,7 +107,10 @@ impl SessionLogEntry {
                 }
             }
             SessionActivity::Ended { by } => push_field(out, by),
-            SessionActivity::Closed | SessionActivity::Disconnected(_) => {}
+            SessionActivity::Disconnected { last_zxid: Some(zxid), .. } => {
+                let _ = write!(out, " {zxid}");
+            }
+            SessionActivity::Closed | SessionActivity::Disconnected { .. } => {}
         }
 
         let sum = simd_adler32::adler32(&&out[start + SUM_BYTES..]);
@@ -132,7 +140,10 @@ impl SessionLogEntry {
                 }
             }
             "closed" => SessionActivity::Closed,
-            "disconnected" => SessionActivity::Disconnected(fields.next()?.parse().ok()?),
+            "disconnected" => SessionActivity::Disconnected {
+                address: fields.next()?.parse().ok()?,
+                last_zxid: fields.next().and_then(Zxid::from_hex),
+            },
             "ended" => SessionActivity::Ended { by: parse_field(fields.next()?)? },
             _ => return None,
         };
@@ -206,7 +217,11 @@ mod tests {
                 "super:",
             ])),
             SessionActivity::Closed,
-            SessionActivity::Disconnected(client(&[]).address),
+            SessionActivity::Disconnected { address: client(&[]).address, last_zxid: None },
+            SessionActivity::Disconnected {
+                address: client(&[]).address,
+                last_zxid: Some(Zxid(42)),
+            },
             SessionActivity::Ended { by: String::new() },
             SessionActivity::Ended { by: "digest:root from 10.0.0.7".to_owned() },
         ] {

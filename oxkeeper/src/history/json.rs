@@ -102,7 +102,9 @@ impl<W: Write> JsonLines<'_, W> {
             SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 add_client(&mut object, Some(client))
             }
-            SessionActivity::Disconnected(address) => object["client"] = address.to_string().into(),
+            SessionActivity::Disconnected { address, .. } => {
+                object["client"] = address.to_string().into()
+            }
             SessionActivity::Closed => {}
             SessionActivity::Ended { by } => object["operator"] = by.as_str().into(),
         }

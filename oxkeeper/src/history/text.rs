@@ -187,7 +187,7 @@ impl<'a, W: Write> Table<'a, W> {
             SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 (Some(client.clone()), identities(client))
             }
-            SessionActivity::Disconnected(address) => {
+            SessionActivity::Disconnected { address, .. } => {
                 (Some(Client { address: *address, identities: Vec::new() }), None)
             }
             SessionActivity::Closed => (None, Some(close_reason(&CloseReason::Closed))),
@@ -252,7 +252,7 @@ pub(super) fn event_name(activity: &SessionActivity) -> &'static str {
     match activity {
         SessionActivity::Connected(_) => "connected",
         SessionActivity::Identified(_) => "identified",
-        SessionActivity::Disconnected(_) => "disconnected",
+        SessionActivity::Disconnected { .. } => "disconnected",
         SessionActivity::Closed => "closing",
         SessionActivity::Ended { .. } => "ending",
     }

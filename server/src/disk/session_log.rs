@@ -49,7 +49,9 @@ impl SessionListener for SessionRecorder {
             SessionEvent::Connected => SessionActivity::Connected(client()),
             SessionEvent::Identified => SessionActivity::Identified(client()),
             SessionEvent::Closed => SessionActivity::Closed,
-            SessionEvent::Disconnected => SessionActivity::Disconnected(address),
+            SessionEvent::Disconnected { last_zxid } => {
+                SessionActivity::Disconnected { address, last_zxid }
+            }
         };
         self.0.push(&SessionLogEntry { session, time_ms: clock::now().wall_ms, activity });
     }

@@ -49,6 +49,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("AdminRpcRequest", "handles the CLI commands who, disconnect and endsession"),
     ("PeerChecks", "compares the clock and the quorum TLS setting with other servers"),
     ("AdminRpcPeers", "answers other servers' queries about local clients"),
+    ("AdminRpcAuthors", "searches the session log for other servers' consoles"),
     ("EndSession", "closes sessions for the endsession command"),
     ("Resolver", "resolves the host name of another server"),
     ("SessionLogger", "records the client addresses and identities of sessions"),

@@ -11,10 +11,12 @@
 //! | `fan_out` | fans a query out to all servers |
 //! | `who` | the holder, waiters and watchers of a lock |
 //! | `clients` | the busiest clients, and the details of one session |
+//! | `authors` | the clients that made the changes in a znode's history |
 //! | `end_session` | `disconnect` and `endsession` |
 //! | `cli_requests` | handles requests from `oxkeeper cli` |
 //! | `throttle` | limits the CPU time of these queries |
 
+mod authors;
 mod cli_requests;
 mod clients;
 mod end_session;
@@ -66,6 +68,8 @@ pub(crate) struct ClientAdmin {
     throttle: Throttle,
     /// Throttles queries from other servers.
     rpc_throttle: Throttle,
+    /// Throttles searches of the session log, for local callers and other servers.
+    session_log_throttle: Throttle,
     terminations: end_session::SessionTerminations,
 }
 
@@ -87,6 +91,7 @@ impl ClientAdmin {
             members: sockets.map(PeerSockets::rpc),
             throttle: Throttle::by_cpu_time(),
             rpc_throttle: Throttle::by_cpu_time(),
+            session_log_throttle: Throttle::by_cpu_time(),
             terminations: end_session::SessionTerminations::default(),
         });
 
@@ -101,7 +106,16 @@ impl ClientAdmin {
         if let Some(members) = &this.members {
             let peer_requests =
                 this.spawn_worker(threads, "AdminRpcPeers", handlers::handle_peer_request)?;
-            members.set_request_handler(enqueuer(peer_requests));
+
+            // Only these requests read files. A hung disk must not delay an `endsession`.
+            let author_requests =
+                this.spawn_worker(threads, "AdminRpcAuthors", authors::handle_peer_request)?;
+
+            members.set_request_handler(Box::new(move |request| {
+                let reads_files = request.payload.starts_with(authors::REQUEST_PREFIX);
+                let queue = if reads_files { &author_requests } else { &peer_requests };
+                queue.try_send(Some(request)).is_ok()
+            }));
         }
 
         if dispatcher.services.config.operator.end_session_enabled {

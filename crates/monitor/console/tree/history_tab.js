@@ -2,7 +2,7 @@
 
 import * as api from '../api.js';
 import { identities } from '../client_table.js';
-import { byId, element, onClick, setText, typedById } from '../dom.js';
+import { byId, element, onClick, setList, setText, typedById } from '../dom.js';
 import * as format from '../format.js';
 import { sessionLink } from '../routes.js';
 import { isProtobuf } from './edit_format.js';
@@ -39,6 +39,11 @@ const olderButton = typedById('older', HTMLButtonElement);
 let searchedKey;
 /** @type {?(() => void)} */
 let searchOlder = null;
+/**
+ * By server id, why a member could not name its clients for one of the pages shown.
+ * @type {Map<number, string>}
+ */
+const memberWarnings = new Map();
 
 onClick('older', () => searchOlder?.());
 
@@ -80,8 +85,12 @@ async function search(path, navigation, until) {
     const page = await api.get('changes', { path, until });
     if (navigation.aborted || key !== searchedKey) return;
 
-    if (!until) byId('changes').replaceChildren();
+    if (!until) {
+      byId('changes').replaceChildren();
+      memberWarnings.clear();
+    }
     appendPage(page);
+    warnOfMissingMembers(page);
     searchOlder = () => search(path, navigation, page.older ?? undefined);
     showStatus('');
   } catch (error) {
@@ -111,6 +120,15 @@ function appendPage(page) {
     coverage += `The transaction logs on this server begin at ${start}.`;
   }
   setText('coverage', coverage);
+}
+
+/** @param {Changes} page */
+function warnOfMissingMembers({ changes, missing = [] }) {
+  const lacksClient = changes.some(entry => 'session' in entry && entry.session && !entry.address);
+  for (const { member, cause } of lacksClient ? missing : []) {
+    memberWarnings.set(member, `Server ${member} cannot name its clients: ${cause}.`);
+  }
+  setList('history-missing', [...memberWarnings.values()]);
 }
 
 /** @param {Change} change */
@@ -158,6 +176,7 @@ function metadata(change) {
     change.size !== null && format.size(change.size),
     change.address,
     identities(change),
+    typeof change.member === 'number' && `through server ${change.member}`,
   ];
   const session = change.session ? [' · session ', sessionLink(change.session)] : [];
   return element('p', [fields.filter(Boolean).join(' · '), ...session], 'soft');

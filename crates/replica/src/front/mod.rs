@@ -66,7 +66,7 @@ use events::EventBatches;
 use lease::LeaseView;
 use oxkeeper_auth::Schemes;
 use oxkeeper_base::log_limiter::LogLimiter;
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_tree::{ParentCache, Tree};
 use oxkeeper_zab::BumpAllocator;
 use std::cell::RefCell;
@@ -372,8 +372,11 @@ impl Front {
 
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
-        if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
-            self.notify_session_listener(slot, session_listener::SessionEvent::Disconnected);
+        let connection = &self.connections[slot as usize];
+        if matches!(connection.stage, Stage::Open | Stage::Closing) {
+            let last_zxid = Some(Zxid(connection.stats.last_zxid)).filter(|zxid| zxid.0 > 0);
+            let event = session_listener::SessionEvent::Disconnected { last_zxid };
+            self.notify_session_listener(slot, event);
         }
 
         let id = self.id(slot);

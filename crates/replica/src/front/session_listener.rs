@@ -5,7 +5,7 @@
 use super::Front;
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{SessionId, Zxid};
 
 /// A lifecycle event of a connection with a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,10 @@ pub enum SessionEvent {
     /// The client has asked to close the session.
     Closed,
     /// The client has disconnected without closing the session.
-    Disconnected,
+    Disconnected {
+        /// The zxid of the connection's last reply, if that is known.
+        last_zxid: Option<Zxid>,
+    },
 }
 
 /// A listener for session events. It runs on the reactor thread and must not block.

@@ -125,7 +125,7 @@ impl Writer {
                     carried.insert((entry.session, client.address));
                     entry.encode(&mut kept);
                 }
-                SessionActivity::Disconnected(address)
+                SessionActivity::Disconnected { address, .. }
                     if has_room(3) && carried.remove(&(entry.session, *address)) =>
                 {
                     entry.encode(&mut kept)
@@ -151,7 +151,7 @@ impl Writer {
                 SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                     open.insert((session, client.address), time_ms.max(end_ms));
                 }
-                SessionActivity::Disconnected(address) => {
+                SessionActivity::Disconnected { address, .. } => {
                     open.remove(&(session, address));
                 }
                 SessionActivity::Closed => {
@@ -164,7 +164,7 @@ impl Writer {
         let mut disconnects = Vec::new();
         for ((session, address), time_ms) in open {
             if !closed.contains(&session) {
-                let activity = SessionActivity::Disconnected(address);
+                let activity = SessionActivity::Disconnected { address, last_zxid: None };
                 SessionLogEntry { session, time_ms, activity }.encode(&mut disconnects);
             }
         }
@@ -258,7 +258,8 @@ mod tests {
         let disconnects = writer.missing_disconnects(50);
         writer.append(&disconnects, |_| true).unwrap();
         assert_eq!(writer.missing_disconnects(60), b"");
-        let activity = SessionActivity::Disconnected(([10, 0, 0, 7], 1).into());
+        let address = ([10, 0, 0, 7], 1).into();
+        let activity = SessionActivity::Disconnected { address, last_zxid: None };
         let expected =
             [connected(1), SessionLogEntry { session: SessionId(1), time_ms: 50, activity }];
         assert_eq!(entries(&disconnects).collect::<Vec<_>>(), expected[1..]);

@@ -368,7 +368,7 @@ impl InstalledConnections {
             services.session_notes.push(&SessionLogEntry {
                 session: closed.session,
                 time_ms: now.wall_ms,
-                activity: SessionActivity::Disconnected(closed.peer),
+                activity: SessionActivity::Disconnected { address: closed.peer, last_zxid: None },
             });
         }
         (adopted, pending_reload)

@@ -4,15 +4,15 @@
 //! The messages are defined in [`oxkeeper_admin_api::members`]. Each lock is held only for a
 //! bounded number of connections or watches.
 
-use super::{ClientAdmin, end_session, truncate};
+use super::{ClientAdmin, authors, end_session, truncate};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::peers::election::rpc::RpcRequest;
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::client_admin::Connection;
 use oxkeeper_admin_api::clients::{Clients, Watch};
 use oxkeeper_admin_api::members::{
-    Client, ClientResponse, Close, CloseResponse, Disconnect, DisconnectResponse, Heaviest, Lock,
-    LockResponse, LockWatcher, Request,
+    Authors, AuthorsResponse, Client, ClientResponse, Close, CloseResponse, Disconnect,
+    DisconnectResponse, Heaviest, Lock, LockResponse, LockWatcher, Request,
 };
 use oxkeeper_admin_api::{Session, to_line};
 use oxkeeper_auth::{Identity, user_name};
@@ -51,7 +51,7 @@ pub(super) trait Rpc: Clone {
 }
 
 macro_rules! requests {
-    ($($request:ident => $response:ty, $handle:ident;)*) => {
+    ($($request:ident => $response:ty, $handle:path;)*) => {
         $(impl Rpc for $request {
             type Response = $response;
 
@@ -82,6 +82,7 @@ requests! {
     Lock => LockResponse, lock;
     Disconnect => DisconnectResponse, disconnect;
     Close => CloseResponse, close;
+    Authors => Option<AuthorsResponse>, authors::respond;
 }
 
 /// Answers the request of another member, with `null` if it is unknown.
@@ -103,7 +104,7 @@ fn close(client_admin: &ClientAdmin, request: &Close) -> CloseResponse {
 }
 
 /// Passes each connection of this member to `visit`, with its reactor and its locked front.
-fn each_connection(
+pub(super) fn each_connection(
     client_admin: &ClientAdmin,
     mut visit: impl FnMut(&ReactorHandle, &Front, ConnectionInfo),
 ) {
@@ -133,7 +134,7 @@ fn describe(info: &ConnectionInfo, now_ms: i64) -> Connection {
     }
 }
 
-fn address_of(info: &ConnectionInfo) -> SocketAddr {
+pub(super) fn address_of(info: &ConnectionInfo) -> SocketAddr {
     SocketAddr::new(info.peer.ip().to_canonical(), info.peer.port())
 }
 

@@ -4,7 +4,7 @@
 //! The caller needs READ on the current znode or, if it was deleted, on its nearest existing
 //! ancestor. The history of deleted znodes stops at a [`VisibilityBarrier`], and each old value
 //! requires READ in the ACL of its time. Seeing who made a change requires ADMIN in all of these
-//! ACLs.
+//! ACLs. Its address and identities come from the member that the client was connected to.
 
 use super::barrier::{CacheKey, VisibilityBarrier, end_of, is_deletion};
 use super::value;
@@ -14,6 +14,7 @@ use crate::operator::client_admin::{Refusal, truncate};
 use crate::operator::limits::bypasses_acls;
 use oxkeeper_admin_api::Session;
 use oxkeeper_admin_api::console::{self as api, Change, ChangeOrGap, Changes};
+use oxkeeper_admin_api::members::Transaction;
 use oxkeeper_admin_api::routes::ChangesQuery;
 use oxkeeper_auth::{Identity, Schemes, user_name};
 use oxkeeper_history::{
@@ -52,7 +53,37 @@ pub(super) fn respond(
     let until = until.transpose()?;
 
     let is_stopping = || attached.services.is_stopping();
-    attached.searches.run(is_stopping, || search(attached, ids, path, until))
+    let mut page = attached.searches.run(is_stopping, || search(attached, ids, path, until))?;
+
+    // This is outside the throttle, where waiting for a slow member would delay other searches.
+    add_authors(attached, &mut page);
+    Ok(page)
+}
+
+/// Names the clients of the changes that show their session. The same permission covers both.
+fn add_authors(attached: &AttachedServer, page: &mut Changes) {
+    // A multi may have any number of changes, but they share a transaction.
+    let mut transactions: Vec<Transaction> =
+        page.changes.iter().filter_map(transaction_of).collect();
+    transactions.dedup();
+
+    let found = attached.client_admin.authors(&transactions);
+    page.missing = found.missing;
+    for entry in &mut page.changes {
+        let author = transaction_of(entry).and_then(|it| found.by_zxid.get(&it.zxid));
+        if let (ChangeOrGap::Change(change), Some(author)) = (entry, author) {
+            change.address = Some(author.item.address.clone());
+            change.identities = Some(author.item.identities.clone());
+            change.member = author.member;
+        }
+    }
+}
+
+/// Returns the transaction of a change that shows its session.
+fn transaction_of(entry: &ChangeOrGap) -> Option<Transaction> {
+    let ChangeOrGap::Change(change) = entry else { return None };
+    let zxid = Zxid::from_hex(&change.zxid)?;
+    Some(Transaction { session: change.session?, zxid: zxid.0, time_ms: change.time_ms })
 }
 
 fn search(
@@ -131,6 +162,7 @@ fn search(
         older: older.map(|zxid| zxid.to_string()),
         known_since_ms: history_start.as_ref().map(|moment| moment.time_ms),
         known_since_zxid: history_start.as_ref().map(|moment| moment.zxid.to_string()),
+        missing: Vec::new(),
     })
 }
 
@@ -286,7 +318,6 @@ impl<'a> Reader<'a> {
             && event.zxid > barrier.hides_authors_through
             && known.peek().is_some()
             && known.all(|version| self.permits(version.acl.as_ref(), perms::ADMIN));
-        let client = event.client.as_ref().filter(|_| sees_author);
         let has_session = sees_author && event.session != SessionId::NONE;
 
         let (new_version, ending) = match action {
@@ -310,8 +341,10 @@ impl<'a> Reader<'a> {
             is_in_multi: event.is_in_multi,
             with_session: ending,
             session: has_session.then_some(Session(event.session)),
-            address: client.map(|client| client.address.to_string()),
-            identities: client.map(|client| client.identities.clone()),
+            // `add_authors` fills these in.
+            address: None,
+            identities: None,
+            member: None,
             size: after.and(event.size),
             version: new_version,
             is_hidden: !may_read
