@@ -81,6 +81,7 @@ async function alone([base]) {
   await picture('clients-dark');
   await page.keyboard.press('3');
   await has('#watched', '/load');
+  await has('#watches-title', '1 watched path on this server');
   await page.keyboard.press('4');
   await has('#busiest', '/load');
   // The load's node has the most requests, and its full path is shown.
@@ -167,6 +168,7 @@ async function alone([base]) {
 
   // From a lock to its holder, and on to what that client owns and watches.
   await open(base, '#/tree/lock');
+  await has('#children .ephemeral', '<b>-lock-');
   await page.click('#tab-who');
   await has('#owners', 'digest:<img src=x>');
   await picture('who');
@@ -215,6 +217,10 @@ async function missing([base]) {
   await has('#members tr.bad', 'missing since');
   await has('#events', 'is missing');
   await picture('member-missing');
+
+  // The history names a client of the other member.
+  await open(base, '#/tree/held?tab=history');
+  await has('#changes', 'through server');
 
   // The clients of the other member are there, and one of them can be stopped after a login.
   await page.click('#to-clients');

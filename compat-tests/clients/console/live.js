@@ -214,6 +214,25 @@ async function otherTabsNoticeChanges({ page, show, write, has }) {
   await reread;
 }
 
+/** @param {Fixture} fixture */
+async function childrenAreSortedNaturallyAndMarked({ page, show, write, has, picture }) {
+  const names = () => page.$$eval('#children a', links => links.map(link => link.textContent));
+  await show('/sorted', '');
+  for (const name of ['10', '2', '1', '01']) await write('create', `/sorted/${name}`);
+  await has('#children-title', '4 children');
+  assert.deepEqual(await names(), ['01', '1', '2', '10']);
+  assert.equal(await page.$('#children .parent'), null);
+
+  // A grandchild does not change the polled Stat. The event makes the page poll at once.
+  await write('create', '/sorted/2/child');
+  const pollUntilMarked = () => {
+    document.dispatchEvent(new Event('visibilitychange'));
+    return document.querySelector('#children .parent')?.textContent === '2';
+  };
+  await page.waitForFunction(pollUntilMarked, { polling: 20 });
+  await picture('live-children');
+}
+
 /**
  * @param {Parameters<typeof createFixture>} parameters
  * @returns {Promise<string>} The proxy's origin.
@@ -228,6 +247,7 @@ module.exports = async function testLiveTree(...parameters) {
     breakingJsonAsksFirst,
     slowSaveLocksTheEditor,
     otherTabsNoticeChanges,
+    childrenAreSortedNaturallyAndMarked,
   ]) {
     fixture.hooks.intercept = () => {};
     await test(fixture);

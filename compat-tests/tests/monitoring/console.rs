@@ -2,6 +2,8 @@
 //! whose nodes have names and data that are dangerous if interpreted as HTML, and on servers that
 //! are unhealthy. The screenshots stay in `target/console-pictures`.
 
+mod api;
+
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
