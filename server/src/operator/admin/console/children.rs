@@ -11,11 +11,10 @@ use oxkeeper_tree::{OwnerKind, path_visit_cost};
 use std::collections::BTreeSet;
 
 const NAMES_PER_PAGE: usize = 200;
-/// Chunks of a child list to copy per acquisition of the tree lock: some ten thousand names, in
-/// less than a millisecond.
-const CHUNKS_PER_SLICE: usize = 32;
+/// Chunks of a child list to copy per acquisition of the tree lock: some thousand names.
+const CHUNKS_PER_SLICE: usize = 8;
 /// A slice ends early after this many bytes, because a long name fills a larger chunk.
-const BYTES_PER_SLICE: usize = 256 << 10;
+const BYTES_PER_SLICE: usize = 64 << 10;
 /// Ends each name in the copy of a slice. No name contains it.
 const NAME_TERMINATOR: char = '/';
 
