@@ -163,8 +163,8 @@ pub struct SessionConnection {
     /// `None` if the connection had ended before the transaction.
     pub client: Option<Author>,
     /// Whether it got a reply with the transaction's zxid or a later one, which shows that the
-    /// client had not left it.
-    pub is_confirmed: bool,
+    /// client had not left it. `None` if its last reply is unknown, as after a crash of the server.
+    pub is_confirmed: Option<bool>,
 }
 
 /// A client, with the identities that it had at the time of a transaction.

@@ -81,12 +81,12 @@ fn choose(
     // just after the transaction is a candidate too. It must not displace a confirmed one.
     let rank = |candidate: &OnMember<SessionConnection>| {
         let SessionConnection { since_ms, is_confirmed, .. } = candidate.item;
-        (is_confirmed && since_ms < time_ms, since_ms)
+        (is_confirmed == Some(true) && since_ms < time_ms, since_ms)
     };
     let OnMember { item: connection, member } = candidates.into_iter().max_by_key(rank)?;
 
-    // The client may have moved to a member that has not responded.
-    if !is_complete && !connection.is_confirmed {
+    // This connection did not get the reply, so the client has moved to a member that is missing.
+    if !is_complete && connection.is_confirmed == Some(false) {
         return None;
     }
     Some(OnMember { item: connection.client?, member })
@@ -135,7 +135,7 @@ fn search_session_log(client_admin: &ClientAdmin, transactions: &[Transaction]) 
         });
         Some(SessionConnection {
             since_ms: found.begin_ms,
-            is_confirmed: last_zxid.is_some_and(|last_zxid| last_zxid >= zxid),
+            is_confirmed: last_zxid.map(|last_zxid| last_zxid >= zxid),
             client: found.client.map(|client| Author {
                 address: client.address.to_string(),
                 identities: client.identities.clone(),
@@ -183,11 +183,11 @@ mod tests {
     const TIME_MS: i64 = 1000;
 
     fn unconfirmed(since_ms: i64) -> SessionConnection {
-        SessionConnection { since_ms, client: Some(Author::default()), is_confirmed: false }
+        SessionConnection { since_ms, client: Some(Author::default()), is_confirmed: Some(false) }
     }
 
     fn confirmed(since_ms: i64) -> SessionConnection {
-        SessionConnection { is_confirmed: true, ..unconfirmed(since_ms) }
+        SessionConnection { is_confirmed: Some(true), ..unconfirmed(since_ms) }
     }
 
     fn ended(since_ms: i64) -> SessionConnection {
@@ -216,9 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_confirmed_connection_is_named_while_a_member_is_missing() {
+    fn connection_without_the_reply_is_not_named_while_a_member_is_missing() {
         assert_eq!(chosen(&[unconfirmed(100)], false), None);
         assert_eq!(chosen(&[confirmed(100)], false), Some(1));
+
+        // The session log of Oxkeeper 0.5.0 has no last replies.
+        let unknown = SessionConnection { is_confirmed: None, ..unconfirmed(100) };
+        assert_eq!(chosen(&[unknown], false), Some(1));
     }
 
     #[test]
