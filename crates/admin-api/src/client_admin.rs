@@ -61,7 +61,8 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Returns whether the znode is known to have no session. A hidden Stat has no age.
+    /// Returns whether the znode is known to have no session. `session` is also `None` if the Stat
+    /// is hidden from the caller, but then `age_ms` is `None` too.
     pub fn is_persistent(&self) -> bool {
         self.session.is_none() && self.age_ms.is_some()
     }

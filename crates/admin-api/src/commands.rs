@@ -28,7 +28,8 @@ pub struct CommandError<'a> {
 pub struct Configuration {
     /// `None` in an error response.
     pub client_port: Option<i32>,
-    /// Java does not send it. `top` needs it to know whose AdminServer this is.
+    /// ZooKeeper does not send this field. `top` needs it to identify the server to which this
+    /// AdminServer belongs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secure_client_port: Option<i32>,
     pub data_dir: String,
@@ -185,7 +186,7 @@ pub struct Stats<'a> {
     pub connections: Option<Connections>,
 }
 
-/// Java's class of this name.
+/// The fields of ZooKeeper's class `ServerStats`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct ServerStats {
     pub packets_sent: u64,
@@ -220,7 +221,8 @@ pub struct BufferSizes {
 /// The request body of `shed_connections`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ShedRequest {
-    /// Any value is read, so that a wrong one gets another message than a missing one.
+    /// Accepts any JSON value, so that an invalid percentage and a missing one get different error
+    /// messages.
     pub percentage: serde_json::Value,
 }
 

@@ -277,7 +277,7 @@ pub struct Changes {
     pub older: Option<String>,
     pub known_since_ms: Option<i64>,
     pub known_since_zxid: Option<String>,
-    /// The members that were asked for the clients of these changes, and could not tell.
+    /// The members that were asked for the clients of these changes, but could not look them up.
     pub missing: Vec<MissingMember>,
 }
 
@@ -308,12 +308,13 @@ pub struct Change {
     pub member: Option<i64>,
     pub size: Option<usize>,
     pub version: Option<i32>,
+    /// Whether an ACL hides the znode's state before or after the change from the caller.
     pub is_hidden: bool,
     pub before: Option<Data>,
     pub after: Option<Data>,
     pub acl_before: Option<Vec<String>>,
     pub acl_after: Option<Vec<String>>,
-    /// Lines that begin with `+`, `-` or a blank; `@` stands for omitted ones.
+    /// Lines that begin with `+`, `-` or a space; `@` stands for omitted ones.
     pub difference: Option<Vec<String>>,
 }
 

@@ -13,7 +13,8 @@ pub struct Health {
     /// `none`, `reads` or `all`.
     pub serving: String,
     pub role: String,
-    /// The id of this server, which `members` lacks after its removal. `None` if it is standalone.
+    /// The id of this server; `None` if it is standalone. A server that was removed from the
+    /// ensemble has an id, but is not in `members`.
     pub sid: Option<i64>,
     pub leader: Option<i64>,
     pub since_ms: i64,
@@ -106,6 +107,6 @@ pub struct Port {
     pub needs_certificate: bool,
     /// Whether authentication is required.
     pub needs_login: bool,
-    /// All of this as a phrase.
+    /// The port's TLS and authentication settings as one phrase, for display.
     pub protection: String,
 }

@@ -47,7 +47,7 @@ pub struct ClientResponse {
     pub watches: Option<Vec<Watch>>,
 }
 
-/// Asks for the clients around a lock.
+/// Asks for the connections of a lock's holder and waiters, and for the watchers of its znodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Lock {
@@ -91,7 +91,7 @@ pub struct Disconnect {
     pub host: Option<IpAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
-    /// A session whose connection stays.
+    /// A session whose connection is not closed: the operator's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub except: Option<i64>,
     /// How long the session is banned from resuming.
@@ -151,7 +151,7 @@ pub struct Transaction {
 pub struct AuthorsResponse {
     /// For each transaction, the last connection of its session that had begun on this member.
     pub connections: Vec<Option<SessionConnection>>,
-    /// Why the member cannot tell.
+    /// The reason why the member cannot look up the connections.
     pub error: Option<String>,
 }
 
@@ -162,8 +162,9 @@ pub struct SessionConnection {
     pub since_ms: i64,
     /// `None` if the connection had ended before the transaction.
     pub client: Option<Author>,
-    /// Whether it got a reply with the transaction's zxid or a later one, which shows that the
-    /// client had not left it. `None` if its last reply is unknown, as after a crash of the server.
+    /// Whether the connection got a reply with the transaction's zxid or a later one, which shows
+    /// that the client was still using the connection. `None` if the last reply is unknown, as
+    /// after a crash of the server.
     pub is_confirmed: Option<bool>,
 }
 
