@@ -8,7 +8,8 @@ use oxkeeper_monitor::health::certificates::CertificateStatus;
 pub(super) fn active_certificates(is_serving: bool) -> Vec<CertificateStatus> {
     let mut contexts = tls::active_contexts();
     // A certificate that the AdminServer shares with the quorum connections is reported once, for
-    // the links, where it matters more.
+    // the quorum connections, where it matters more. Their context has `Side::Both` and is sorted
+    // first.
     contexts.sort_by_key(|context| context.side() != Side::Both);
     contexts.iter().map(|context| tls::certificate_status(context, is_serving)).collect()
 }

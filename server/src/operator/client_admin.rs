@@ -62,7 +62,7 @@ pub(crate) struct ClientAdmin {
     dispatcher: Arc<Dispatcher>,
     tasks: TaskQueues,
     views: Views,
-    /// `None` on a standalone server.
+    /// The RPC transport to the other members; `None` on a standalone server.
     members: Option<PeerRpc>,
     /// Throttles requests from local callers.
     throttle: Throttle,
@@ -107,7 +107,8 @@ impl ClientAdmin {
             let peer_requests =
                 this.spawn_worker(threads, "AdminRpcPeers", handlers::handle_peer_request)?;
 
-            // Only these requests read files. A hung disk must not delay an `endsession`.
+            // Only `Authors` requests read files. They get their own thread, so that a hung disk
+            // does not delay the requests of an `endsession`.
             let author_requests =
                 this.spawn_worker(threads, "AdminRpcAuthors", authors::handle_peer_request)?;
 
@@ -192,6 +193,7 @@ fn enqueuer<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) ->
     Box::new(move |item| queue.try_send(Some(item)).is_ok())
 }
 
+/// Parses a session id. Returns `None` for invalid text and for [`SessionId::NONE`].
 fn session_of(text: &str) -> Option<SessionId> {
     text.parse().ok().filter(|session| *session != SessionId::NONE)
 }

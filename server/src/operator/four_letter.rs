@@ -45,7 +45,8 @@ impl FourLetterCommands {
         let commands = &self;
         let unsent = &Arc::new(AtomicUsize::new(0));
 
-        // Bounded, because each connection sends at most one command.
+        // This channel has no capacity limit, but cannot grow without bound, because each
+        // connection sends at most one command.
         let (long_sender, long_requests) = mpsc::channel();
         let respond_to_long_commands = move || {
             for request in long_requests {
@@ -103,7 +104,8 @@ impl FourLetterCommands {
 
     fn build_response(&self, request: &FourLetterRequest) -> Vec<u8> {
         let command = request.command;
-        // ZooKeeper closes the connection on an unknown command.
+        // Without the ClickHouse extensions, `ftfl` is an unknown command. ZooKeeper closes the
+        // connection without a response in that case.
         if command == Command::Ftfl && !self.dispatcher.services.config.clients.clickhouse_enabled {
             return Vec::new();
         }
@@ -171,8 +173,8 @@ impl FourLetterCommands {
         if command == Command::Mntr {
             text.extend_from_slice(crate::system::lock_profile::mntr_lines().as_bytes());
         }
-        // As in ZooKeeper, each chunk counts as a packet, and the statistics in the answer do not
-        // include it.
+        // As in ZooKeeper, each chunk counts as a sent packet. The chunks are counted after
+        // rendering, so the statistics in this response do not include them.
         self.dispatcher.services.metrics.record(|recorder| recorder.batch().packets_sent(packets));
         text
     }

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// Timeout for each read and write.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Answers consist of a path and a Stat.
+/// Limit on a response frame. The expected responses contain little more than a path and a Stat.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 const SYNC_XID: i32 = 1;
@@ -31,11 +31,11 @@ const CLOSE_XID: i32 = 3;
 
 /// A change of a znode.
 pub(super) enum Change<'a> {
-    /// Creates it, persistent.
+    /// Creates a persistent znode.
     Create { data: &'a [u8], acl: AclList },
-    /// Sets its data if the version matches.
+    /// Sets the znode's data if the version matches.
     Set { data: &'a [u8], version: i32 },
-    /// Deletes it if the version matches.
+    /// Deletes the znode if the version matches.
     Delete { version: i32 },
     /// Replaces the members of the ensemble if the version of the configuration matches.
     Members { lines: &'a str, version: i64 },
@@ -166,7 +166,8 @@ fn connect(
         // socket.
         stream: mio::net::TcpStream::from_std(OwnedFd::from(server_end).into()).into(),
         peer,
-        // The AdminServer bounds the number of its requests.
+        // No connection limits apply here (0 means unlimited), because the AdminServer already
+        // bounds the number of its requests.
         admission: ConnectionLimits::new(0, 0)
             .admit(peer.ip())
             .map_err(|_| io::Error::other("too many connections"))?,

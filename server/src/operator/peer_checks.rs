@@ -64,7 +64,8 @@ impl PeerChecks {
         }
     }
 
-    /// Returns how far this clock is ahead of the leader's, at least.
+    /// Returns a lower bound on how far this server's clock is ahead of the leader's. The local
+    /// time is read before the request is sent, so network delay can only lower the result.
     fn measure_skew_ms(&self) -> Option<i64> {
         let services = &self.dispatcher.services;
         let leader = self.dispatcher.core().peer().leader()?;

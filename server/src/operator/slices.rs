@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-/// Items in a slice; a long path counts as several. That is less than a millisecond.
+/// The budget of a slice, in items; a long path counts as several items. A slice of this size takes
+/// less than a millisecond.
 pub(super) const ITEMS_PER_SLICE: usize = 2048;
 /// Long enough for a thread that has been woken to run.
 const PAUSE: Duration = Duration::from_micros(50);
 
-/// Calls `slice` with a cursor and a budget until it returns no further cursor. It takes the locks
-/// that it needs, and the caller holds none.
+/// Calls `slice` with a cursor and a budget until it returns no further cursor. `slice` must take
+/// and release the locks that it needs, and the caller must hold none.
 pub(super) fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
     let mut cursor = first;
     while let Some(next) = slice(cursor, &mut { ITEMS_PER_SLICE }) {
@@ -18,7 +19,7 @@ pub(super) fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C
     }
 }
 
-/// Lets others have the lock between two slices.
+/// Lets other threads take the lock between two slices.
 ///
 /// The standard library's locks are not fair. Releasing one wakes a waiter, but this thread would
 /// take the lock again before that one runs, slice after slice.

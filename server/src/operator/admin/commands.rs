@@ -20,7 +20,7 @@ impl AttachedServer {
         let quorum = self.quorum_view();
         let properties =
             if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
-        // Its secrets are masked already. ZooKeeper shows them.
+        // The secrets in the initial configuration are already masked, unlike in ZooKeeper.
         let initial = services
             .config
             .initial_config

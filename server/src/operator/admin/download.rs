@@ -1,8 +1,9 @@
 //! Answers `snapshot?persist=false`: streams a snapshot without writing it to `dataDir`, so it
 //! neither uses space there nor counts towards `autopurge.snapRetainCount`.
 //!
-//! The connection's thread may block on its socket, so another thread reads the tree. That one
-//! bounds the memory of the view while the client is stalled, and exits when the server stops.
+//! The connection's thread may block on its socket, so another thread reads the tree. That thread,
+//! the *producer*, bounds the memory of the snapshot's view of the tree while the client is
+//! stalled, and exits when the server stops.
 
 use super::AttachedServer;
 use log::{info, warn};
@@ -21,12 +22,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Further requests wait for up to [`QUEUE_TIMEOUT`].
+/// Limit on concurrent downloads. Further requests wait for up to [`QUEUE_TIMEOUT`].
 const MAX_DOWNLOADS: usize = 4;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Once the tree holds this much of old znodes for a download, the rest goes to an unlinked file.
+/// The tree keeps the old versions of znodes that change during a download. Once they exceed this
+/// size, the rest of the snapshot is written to an unlinked file.
 const MAX_SAVED_BYTES: usize = 16 << 20;
-/// That file leaves this much space to the transaction log, or the download fails.
+/// The download fails if the unlinked file would leave less disk space for the transaction log.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 /// The chunks that may wait for the socket, which bounds both channels.
 const MAX_QUEUED_CHUNKS: usize = 4;
@@ -96,7 +98,7 @@ struct Body {
 impl Stream for Body {
     fn next_body_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
         let chunk = self.chunks.recv().map_err(|_| io::Error::other("the snapshot has failed"))?;
-        // The producer exits before its last chunks are taken.
+        // The producer exits before its last chunks are taken, so a failed send is not an error.
         let _ = self.ack_sender.send(());
         Ok(chunk)
     }
@@ -127,8 +129,8 @@ impl Producer {
         );
 
         let zxid = stream.zxid;
-        // `only-committed-is-served`. The role can end at any time, so it is checked after the
-        // state is fixed.
+        // Invariant `only-committed-is-served`. The server can stop serving at any time, so the
+        // status is checked after the snapshot's state has been fixed.
         if !services.status.get().is_serving() || started.send(zxid).is_err() {
             return;
         }
@@ -157,7 +159,8 @@ impl Producer {
         self.send(None)
     }
 
-    /// The wait is bounded by the timeouts of the connection.
+    /// Waits for room and sends a chunk; `None` marks the end of the snapshot. The connection's
+    /// timeouts bound the wait.
     fn send(&self, chunk: Option<Vec<u8>>) -> io::Result<()> {
         while !self.wait_for_room()? {}
         self.credits.set(self.credits.get() - 1);

@@ -24,7 +24,9 @@ pub(super) fn handle(request: &Request, handler: impl FnOnce(&Request) -> Respon
 }
 
 fn own_credentials(request: &Request) -> Option<&str> {
-    // With `ip` or `x509`, any user could authenticate as a proxy that removes `Authorization`.
+    // The console's header may carry only `digest`. The schemes `ip` and `x509` authenticate the
+    // connection, which is the proxy's. Any user could then act as the proxy, even if the proxy
+    // removes `Authorization` to prevent that.
     let from_console = request.header(CONSOLE_HEADER).filter(|value| value.starts_with("digest "));
     from_console.or_else(|| request.header("authorization").filter(|value| !is_for_proxy(value)))
 }

@@ -70,15 +70,17 @@ impl ClientAdmin {
     }
 }
 
-/// Picks the connection that made a transaction, from the last one that each member had by then.
-/// `is_complete` tells whether all members have responded.
+/// Picks the connection that made a transaction, from the last connection that the session had on
+/// each member by then. `is_complete` tells whether all members have responded.
 fn choose(
     candidates: Vec<OnMember<SessionConnection>>,
     time_ms: i64,
     is_complete: bool,
 ) -> Option<OnMember<Author>> {
-    // A newer connection replaces an older one. Clocks are imprecise, however, so one that began
-    // just after the transaction is a candidate too. It must not displace a confirmed one.
+    // A newer connection replaces an older one. Clocks are imprecise, however, so a connection that
+    // began just after the transaction is a candidate too. Such a connection must not displace an
+    // earlier one that is confirmed, which means that it got the transaction's reply or a later
+    // reply.
     let rank = |candidate: &OnMember<SessionConnection>| {
         let SessionConnection { since_ms, is_confirmed, .. } = candidate.item;
         (is_confirmed == Some(true) && since_ms < time_ms, since_ms)
@@ -114,7 +116,8 @@ fn search_session_log(client_admin: &ClientAdmin, transactions: &[Transaction]) 
     const UNREADABLE: &str = "it cannot read its session log";
     let services = &client_admin.dispatcher.services;
 
-    // In this order, a connection that ends meanwhile is in at least one of the two places.
+    // The open connections are read before the session log. A connection that closes in between is
+    // then found in at least one of the two; in the opposite order it could be missed in both.
     let open_connections = last_zxids(client_admin, transactions);
     wait_for_session_log(services);
 

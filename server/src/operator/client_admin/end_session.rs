@@ -44,7 +44,9 @@ type MemberResponse = fan_out::MemberResponse<DisconnectResponse>;
 /// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndAction {
+    /// Closes connections, and leaves their sessions open.
     Disconnect,
+    /// Closes the session once its client has had time to notice the disconnect.
     End,
     /// Closes the session without waiting until its client has noticed.
     EndNow,
@@ -74,9 +76,10 @@ struct DisconnectTracker {
     timeout_ms: u64,
     /// Since when no responding server has had a connection for the session.
     since_ms: u64,
-    /// Whether the client has tried to resume the session since, and so has noticed.
+    /// Whether the client has tried to resume the session after `since_ms`, which proves that it
+    /// has noticed the disconnect.
     has_returned: bool,
-    /// Whether all members have answered every time since.
+    /// Whether all members have answered every round of ban requests after `since_ms`.
     is_complete: bool,
 }
 
@@ -89,7 +92,9 @@ impl DisconnectTracker {
     fn record_responses(&mut self, now_ms: u64, answers: &[MemberResponse], is_complete: bool) {
         let responses = || answers.iter().map(|answer| &answer.response);
         if responses().any(|response| response.count != 0) {
-            // An attempt in the same round may have come before this connection was made.
+            // A server still had a connection, so the wait starts again. A reconnect attempt that
+            // is reported in the same round is ignored: it may be older than that connection, and
+            // then does not prove that the client has noticed this disconnect.
             let timeouts =
                 responses().filter_map(|response| u64::try_from(response.timeout_ms).ok());
             *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
@@ -100,9 +105,9 @@ impl DisconnectTracker {
     }
 
     /// Returns when the session may be closed (see `docs/concepts/guarantees.md`). A client that
-    /// tried to reconnect gets a quarter of its timeout to stop working. One that missed the
-    /// disconnect times out by itself after two thirds. One on a partitioned server is disconnected
-    /// when that server's lease expires.
+    /// tried to reconnect gets a quarter of its timeout to stop working. A client that missed the
+    /// disconnect times out by itself after two thirds. A client of a partitioned server is
+    /// disconnected when that server's lease expires, so the wait is then the full timeout.
     fn safe_to_close_ms(&self) -> u64 {
         self.since_ms
             + match (self.has_returned, self.is_complete) {
@@ -113,6 +118,7 @@ impl DisconnectTracker {
     }
 }
 
+/// A pending `endsession` request.
 #[derive(Clone)]
 struct Termination {
     tracker: DisconnectTracker,
@@ -411,7 +417,8 @@ impl ClientAdmin {
         let answers = fan_out.query_all(&ban_request(session));
         termination.tracker.record_responses(clock::now_ms(), &answers, fan_out.is_complete());
 
-        // The answers say nothing about the time after the round began.
+        // The responses prove only that the client had no connection when the round began, so the
+        // deadline is compared with `start_ms` and not with the current time.
         let outcome = match start_ms >= termination.tracker.safe_to_close_ms() {
             true => self.request_close(
                 &mut fan_out,

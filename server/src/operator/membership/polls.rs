@@ -12,11 +12,13 @@ use std::sync::mpsc::{channel, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-/// Ends a request whose receiver is to connect to the sender's election port.
+/// A request with this suffix asks the receiver to test whether it can connect to the sender's
+/// election port.
 const PROBE_SUFFIX: &[u8] = b" probe";
 /// Bound on queued requests. Each peer has one outstanding.
 const MAX_QUEUED: usize = 32;
-/// Packets for the address of a deleted pod vanish, and other requests wait meanwhile.
+/// Limit on that connection test. Packets to the address of a deleted pod are dropped, so the
+/// attempt can hang, and the thread answers no other request in the meantime.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks these servers for their status.
@@ -32,8 +34,8 @@ pub(super) fn query_status(context: &Context, servers: &[Sid], probes: bool) -> 
     Answers(answers.collect())
 }
 
-/// Starts the thread that answers. It is not the one that asks, since two servers would then wait
-/// for each other.
+/// Starts the thread that answers status requests. It is separate from the thread that sends them;
+/// otherwise two servers that poll each other would each wait for the other's response.
 pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), Failure> {
     let (sender, requests) = sync_channel::<Option<RpcRequest>>(MAX_QUEUED);
     let for_stop = sender.clone();

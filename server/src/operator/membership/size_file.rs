@@ -23,7 +23,8 @@ impl SizeFile {
     pub(super) fn read(&mut self) -> Option<usize> {
         let text = File::open(&self.path).and_then(|file| io::read_to_string(file.take(MAX_BYTES)));
         let is_missing = text.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        // Helm deletes and recreates the ConfigMap in each upgrade.
+        // Helm deletes and recreates the ConfigMap in each upgrade, so a file that disappears
+        // after a valid read is not worth a warning.
         if is_missing && matches!(self.last, Some(Ok(_))) {
             return None;
         }

@@ -27,7 +27,8 @@ impl Views {
     pub(super) fn gauges(&self, mode: Mode) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
 
-        // The other locks come before that of the tree.
+        // The values that need other locks are read first, so that no other lock is taken while the
+        // tree is locked.
         let connections = self.connection_count();
         let drop_chance = unpoisoned(dispatcher.reactors[0].front.lock()).connection_drop_chance();
         let watches = self.watch_count();

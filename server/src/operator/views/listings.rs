@@ -1,5 +1,8 @@
 //! The lists of `wchc`, `wchp` and `dump`, which may have millions of paths. They are read while
 //! the response is rendered, one batch at a time. No lock is held during rendering.
+//!
+//! A *batch* is the part of a list that is held in memory at one time. A *slot* is the index of a
+//! connection in its reactor, by which the watch tables identify a watcher.
 
 use super::connections_of;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -139,7 +142,8 @@ impl<'a> PartitionedTable<'a> {
             let watches = self.reactor.shared.watches();
             while *budget > 0 {
                 visit_one(&watches, *cursors.next()?, budget, |path, slots| {
-                    // Another path may have taken the place meanwhile.
+                    // Since the cursors were recorded, the table may have reused this position for
+                    // a path of another batch.
                     if self.batch_of(path) != number {
                         return;
                     }
@@ -169,7 +173,8 @@ fn visit_one(
     next
 }
 
-/// The ephemeral znodes of `dump`. The owners are fixed first, since their number is printed first.
+/// The ephemeral znodes of `dump`. The owning sessions are collected in a first pass, because
+/// `dump` prints their number before the list.
 pub(super) struct Ephemerals<'a> {
     dispatcher: &'a Dispatcher,
     /// In ascending order, like the walk over the tree.
@@ -219,7 +224,7 @@ impl Listing for Ephemerals<'_> {
     }
 }
 
-/// Pairs of a path and a session. The paths are parts of one text.
+/// Pairs of a path and a session. Each path is stored as a byte range of `text`.
 #[derive(Default)]
 struct Batch {
     text: String,

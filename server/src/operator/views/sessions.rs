@@ -33,7 +33,8 @@ impl Views {
         SessionsView::Learner { local, global }
     }
 
-    /// Returns the sessions of a tracker by their deadlines; `None` if the core lacks it.
+    /// Returns the sessions of a tracker by their deadlines; `None` if the core has no such
+    /// tracker.
     fn session_buckets(
         &self,
         tracker: impl Fn(&Core) -> Option<&SessionTracker>,

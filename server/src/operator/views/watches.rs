@@ -36,7 +36,8 @@ impl Views {
     }
 
     /// Returns at most `max` of the paths with the most watchers of any kind, in descending order.
-    /// The numbers are exact. A path is missed if it is among the first `max` of no single front.
+    /// The numbers are exact. The candidates are the `max` most watched paths of each reactor, so a
+    /// path that is in none of those lists is missed, even if its total is high.
     pub(crate) fn most_watched(&self, max: usize) -> Vec<WatchedPath> {
         let mut candidates = BTreeSet::new();
         for reactor in &self.dispatcher.reactors {

@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Mutex;
 
+/// The capacity of the [`BarrierCache`].
 const MAX_SEARCHES: usize = 16;
 
 /// The newest zxids at which something is hidden from a caller. They do not apply to the znode that
@@ -146,7 +147,8 @@ impl Search {
                 ControlFlow::Continue(())
             })?;
 
-            // A member may apply a deletion before its own log has it.
+            // A member may apply a deletion before its own log has it. If the log ends before
+            // `until`, the search may have missed such a deletion, so it counts as incomplete.
             let last_read = searched.last.map_or(Zxid::ZERO, |moment| moment.zxid);
             if last == until && last_read.max(found.hides_all_through) < until {
                 return Err(Error::Stopped);

@@ -41,9 +41,9 @@ pub(super) struct PageRequest<'a> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Page {
     pub names: Vec<String>,
-    /// Number of all children with the text in their names.
+    /// Number of children whose names contain the filter.
     pub matching: usize,
-    /// Number of those that come before this page.
+    /// Number of matching children that come before this page.
     pub first: usize,
 }
 

@@ -117,7 +117,7 @@ fn check_czxid(
     let tree = attached.dispatcher.tree();
     let node = tree.get(path).ok_or(ErrorCode::NO_NODE)?;
 
-    // The result would reveal a part of the Stat.
+    // The result reveals whether the czxid matches, so it requires READ or ADMIN, like the Stat.
     let permits = |permission| attached.services.schemes.permits(node.acl(), permission, ids);
     if !permits(perms::READ) && !permits(perms::ADMIN) {
         return Err(ErrorCode::NO_AUTH);
