@@ -4,7 +4,11 @@
 //! The caller needs READ on the current znode or, if it was deleted, on its nearest existing
 //! ancestor. The history of deleted znodes stops at a [`VisibilityBarrier`], and each old value
 //! requires READ in the ACL of its time. Seeing who made a change requires ADMIN in all of these
-//! ACLs. Its address and identities come from the member that the client was connected to.
+//! ACLs. The address and identities of that client, the *author*, come from the member that the
+//! client was connected to.
+//!
+//! A history entry is *unrestricted* if no barrier applies to it: it belongs to the znode that
+//! exists now, or the caller bypasses all ACLs. All other entries are *restricted*.
 
 use super::barrier::{CacheKey, VisibilityBarrier, end_of, is_deletion};
 use super::value;
@@ -27,7 +31,8 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 const CHANGES_PER_PAGE: usize = 50;
-/// Limits on a search. One that reaches them returns what it has found, and where to continue.
+/// Limits on a search. A search that reaches a limit returns the changes found so far, and the zxid
+/// at which to continue.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 const SEARCH_BYTES: usize = 16 << 20;
 /// A search may use a quarter of its memory for the znode, so the budget grows by this many
@@ -60,17 +65,18 @@ pub(super) fn respond(
     Ok(page)
 }
 
-/// Names the clients of the changes that show their session. The same permission covers both.
+/// Adds the author's address and identities to each change that shows its session id. No further
+/// check is needed, because the session id is shown only to a caller who may see the author.
 fn add_authors(attached: &AttachedServer, page: &mut Changes) {
     // A multi may have any number of changes, but they share a transaction.
     let mut transactions: Vec<Transaction> =
         page.changes.iter().filter_map(transaction_of).collect();
     transactions.dedup();
 
-    let found = attached.client_admin.authors(&transactions);
-    page.missing = found.missing;
+    let authors = attached.client_admin.authors(&transactions);
+    page.missing = authors.missing;
     for entry in &mut page.changes {
-        let author = transaction_of(entry).and_then(|it| found.by_zxid.get(&it.zxid));
+        let author = transaction_of(entry).and_then(|txn| authors.by_zxid.get(&txn.zxid));
         if let (ChangeOrGap::Change(change), Some(author)) = (entry, author) {
             change.address = Some(author.item.address.clone());
             change.identities = Some(author.item.identities.clone());
@@ -86,6 +92,8 @@ fn transaction_of(entry: &ChangeOrGap) -> Option<Transaction> {
     Some(Transaction { session: change.session?, zxid: zxid.0, time_ms: change.time_ms })
 }
 
+/// Reads the newest changes to `path` up to the zxid `until`, and returns what the caller may see
+/// of them. The authors are not filled in yet.
 fn search(
     attached: &AttachedServer,
     ids: &[Identity],
@@ -106,15 +114,16 @@ fn search(
         services.data.current_path(&services.config.snap_dir()),
         services.data.current_path(&services.config.log_dir()),
     );
-    let largest = services.config.jute_max_buffer_bytes as usize;
+    let max_znode_bytes = services.config.jute_max_buffer_bytes as usize;
     let budget =
-        Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
-    let failed = |error: Error| reader.refusal_for(&error);
-    let history = History::open(&source, budget).map_err(failed)?;
-    let history_start = history.first_txn().map_err(failed)?;
+        Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * max_znode_bytes, proceed: &proceed };
+    let to_refusal = |error: Error| reader.refusal_for(&error);
+    let history = History::open(&source, budget).map_err(to_refusal)?;
+    let history_start = history.first_txn().map_err(to_refusal)?;
 
-    // The end of the log may not be committed.
-    let until = until.map_or(reader.last, |until| until.min(reader.last));
+    // Read one page. The end of the log may not be committed, so the search stops at the last
+    // transaction that this server has applied.
+    let until = until.map_or(reader.last_applied, |until| until.min(reader.last_applied));
     let query = Query {
         scope: Scope::node(path),
         session: None,
@@ -123,43 +132,59 @@ fn search(
         detail: Detail::Differences,
         with_clients: reader.is_admin,
     };
-    let page = history.latest(&query, CHANGES_PER_PAGE).map_err(failed)?;
+    let page = history.latest(&query, CHANGES_PER_PAGE).map_err(to_refusal)?;
 
-    // Entries from before the current znode need a barrier, which takes a second search.
-    let (live, past) = page.entries.split_at(reader.count_unrestricted(&page.entries));
-    let past_older = page.older.filter(|older| !reader.is_unrestricted(*older));
+    // The entries are sorted newest first, so the unrestricted ones come first.
+    let (unrestricted, restricted) =
+        page.entries.split_at(reader.count_unrestricted(&page.entries));
+    let restricted_next_page = page.older.filter(|older| !reader.is_unrestricted(*older));
+
+    // Restricted entries need a barrier, which takes a second search, for deletions of the path
+    // and its ancestors. That search covers the start of the next page too, to decide whether to
+    // offer that page. It skips the zxids that the current ancestors already hide.
     let mut barrier = reader.barrier;
-    let oldest = past.iter().filter_map(zxid_of).chain(past_older).min();
-    let since = oldest.map(|oldest| oldest.max(barrier.hides_all_through.next()));
-    let mut is_postponed = false;
-    if let Some(since) = since.filter(|since| *since <= reader.horizon) {
+    let oldest_restricted = restricted.iter().filter_map(zxid_of).chain(restricted_next_page).min();
+    let since = oldest_restricted.map(|oldest| oldest.max(barrier.hides_all_through.next()));
+    let mut is_barrier_postponed = false;
+    if let Some(since) = since
+        && since <= reader.last_possible_deletion
+    {
         deadline.set(Instant::now() + SEARCH_TIME);
         let cache_key = CacheKey { path: path.to_owned(), ids: ids.to_vec(), history_start };
         let permits = |acl: Option<&AclList>, permission| reader.permits(acl, permission);
-        match attached.barriers.find(&history, cache_key, since..=reader.horizon, &permits) {
+        let range = since..=reader.last_possible_deletion;
+        match attached.barriers.find(&history, cache_key, range, &permits) {
+            // The search is incomplete, but the page starts in the unrestricted part of the
+            // history, which can be returned without a barrier.
             Err(Error::Stopped | Error::TooLarge) if reader.is_unrestricted(until) => {
-                is_postponed = true;
+                is_barrier_postponed = true;
             }
-            found => barrier = barrier.merge(found.map_err(failed)?),
+            outcome => barrier = barrier.merge(outcome.map_err(to_refusal)?),
         }
     }
 
-    let mut older = page.older;
-    if is_postponed {
-        // The current znode needs no barrier. The next page continues the search.
-        barrier.hides_all_through = reader.horizon;
-        older = Some(Zxid(reader.horizon.0 - 1));
-    } else if past_older.is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at)) {
-        older = None;
+    // Decide where the next page starts.
+    let mut next_page = page.older;
+    if is_barrier_postponed {
+        // The barrier is unknown, so this page hides all restricted entries. The next page starts
+        // just before the creation of the current znode, and continues the barrier search.
+        barrier.hides_all_through = reader.last_possible_deletion;
+        next_page = Some(Zxid(reader.last_possible_deletion.0 - 1));
+    } else if let Some(start) = restricted_next_page
+        && start <= barrier.zxid()
+        && !barrier.shows_deletion_at(start)
+    {
+        // The barrier would hide the whole next page.
+        next_page = None;
     }
 
     let diff_deadline = Instant::now() + DIFF_TIME;
-    let mut changes = reader.changes(live, VisibilityBarrier::default(), diff_deadline);
-    changes.extend(reader.changes(past, barrier, diff_deadline));
+    let mut changes = reader.changes(unrestricted, VisibilityBarrier::default(), diff_deadline);
+    changes.extend(reader.changes(restricted, barrier, diff_deadline));
     Ok(Changes {
         path: path.to_owned(),
         changes,
-        older: older.map(|zxid| zxid.to_string()),
+        older: next_page.map(|zxid| zxid.to_string()),
         known_since_ms: history_start.as_ref().map(|moment| moment.time_ms),
         known_since_zxid: history_start.as_ref().map(|moment| moment.zxid.to_string()),
         missing: Vec::new(),
@@ -180,19 +205,22 @@ fn parse_zxid(text: &str) -> Result<Zxid, Refusal> {
     })
 }
 
-/// A caller who may read the znode today.
+/// A caller who has READ on the current znode or, if there is none, on its nearest existing
+/// ancestor.
 struct Reader<'a> {
     schemes: &'a Schemes,
     ids: &'a [Identity],
-    /// Whether it has ADMIN today.
+    /// Whether the caller also has ADMIN on that znode or ancestor.
     is_admin: bool,
+    /// Whether no ACL can deny the caller anything, as for the super user.
     bypasses_acls: bool,
-    /// The last zxid to which the current ACLs apply.
-    last: Zxid,
+    /// The tree's last zxid at the time when the current ACLs were checked.
+    last_applied: Zxid,
     /// The zxid that created the znode, if it exists.
     czxid: Option<Zxid>,
-    /// Neither the path nor an ancestor was deleted after this transaction.
-    horizon: Zxid,
+    /// Neither the path nor an ancestor was deleted after this transaction. It is the znode's
+    /// czxid or, if the znode does not exist, the pzxid of its nearest existing ancestor.
+    last_possible_deletion: Zxid,
     /// What the ACLs of the current ancestors hide.
     barrier: VisibilityBarrier,
 }
@@ -209,7 +237,7 @@ impl<'a> Reader<'a> {
         let nodes: Vec<_> =
             tree.nodes_on_path(path).map(|node| (node.acl().clone(), node.stat())).collect();
         let czxid = tree.get(path).map(|node| Zxid(node.stat().czxid));
-        let last = tree.last_zxid();
+        let last_applied = tree.last_zxid();
         drop(tree);
 
         let nearest = nodes.last().filter(|(acl, _)| schemes.permits(acl, perms::READ, ids));
@@ -219,10 +247,18 @@ impl<'a> Reader<'a> {
             return Err(Refusal(403, text.to_owned()));
         };
 
-        // An ancestor guarded the path until its child was created, which must not widen access.
+        // Before a znode on the path was created, its parent was the nearest existing ancestor, so
+        // the parent's ACL protected the history. Creating the child must not widen access. If a
+        // parent denies a permission, it therefore stays denied up to the child's czxid. The
+        // deepest such parent decides.
         let denied_until = |permission| {
-            let pair = nodes.windows(2).rfind(|pair| !schemes.permits(&pair[0].0, permission, ids));
-            pair.map_or(Zxid::ZERO, |pair| Zxid(pair[1].1.czxid))
+            let parents_and_children = nodes.iter().zip(nodes.iter().skip(1));
+            for ((parent_acl, _), (_, child_stat)) in parents_and_children.rev() {
+                if !schemes.permits(parent_acl, permission, ids) {
+                    return Zxid(child_stat.czxid);
+                }
+            }
+            Zxid::ZERO
         };
         let barrier = VisibilityBarrier {
             hides_all_through: denied_until(perms::READ),
@@ -235,14 +271,15 @@ impl<'a> Reader<'a> {
             ids,
             is_admin: schemes.permits(acl, perms::ADMIN, ids),
             bypasses_acls: bypasses_acls(schemes, ids),
-            last,
+            last_applied,
             czxid,
-            horizon: czxid.unwrap_or(Zxid(stat.pzxid)),
+            last_possible_deletion: czxid.unwrap_or(Zxid(stat.pzxid)),
             barrier,
         })
     }
 
-    /// Checks an old ACL. An unknown one admits only those whom every ACL admits.
+    /// Checks a permission in an old ACL. If the ACL is unknown (`None`), only a caller who
+    /// bypasses all ACLs has the permission.
     fn permits(&self, acl: Option<&AclList>, permission: i32) -> bool {
         acl.map_or(self.bypasses_acls, |acl| self.schemes.permits(acl, permission, self.ids))
     }
@@ -254,16 +291,17 @@ impl<'a> Reader<'a> {
 
     /// Returns how many of the newest entries need no barrier.
     fn count_unrestricted(&self, entries: &[Entry]) -> usize {
-        // The multi that created the current znode may have deleted an earlier one.
-        let is_past = |entry: &Entry| {
+        // The multi that created the current znode may also have deleted an earlier znode at this
+        // path. That deletion has the current czxid, so the zxid alone does not restrict it.
+        let is_restricted = |entry: &Entry| {
             zxid_of(entry).is_some_and(|zxid| !self.is_unrestricted(zxid))
                 || (!self.bypasses_acls
                     && matches!(entry, Entry::Event(event) if is_deletion(event)))
         };
-        entries.iter().position(is_past).unwrap_or(entries.len())
+        entries.iter().position(is_restricted).unwrap_or(entries.len())
     }
 
-    /// Returns the entries, which are sorted newest first, down to a barrier.
+    /// Converts the entries, which are sorted newest first, and omits those that `barrier` hides.
     fn changes(
         &self,
         entries: &[Entry],
@@ -276,7 +314,8 @@ impl<'a> Reader<'a> {
                 Entry::Event(event) => {
                     let is_visible = event.zxid > barrier.zxid();
                     if is_visible || (is_deletion(event) && barrier.shows_deletion_at(event.zxid)) {
-                        let change = self.change(event, barrier, Instant::now() < diff_deadline);
+                        let with_diff = Instant::now() < diff_deadline;
+                        let change = self.change(event, barrier, with_diff);
                         changes.push(ChangeOrGap::Change(Box::new(change)));
                         if !is_visible {
                             break;
@@ -305,54 +344,64 @@ impl<'a> Reader<'a> {
 
     /// Returns what the caller may know of an event.
     fn change(&self, event: &Event, barrier: VisibilityBarrier, with_diff: bool) -> Change {
-        let may_read = event.zxid > barrier.zxid();
-        let action = if may_read { &event.action } else { &Action::Delete };
-        let versions = [event.before.as_ref(), event.after.as_ref()];
-        let [before, after] = versions.map(|version| {
-            version.filter(|version| may_read && self.permits(version.acl.as_ref(), perms::READ))
-        });
+        // Of an event behind the barrier, the caller learns only that the znode was deleted.
+        let is_visible = event.zxid > barrier.zxid();
+        let action = if is_visible { &event.action } else { &Action::Delete };
 
-        let mut known = versions.into_iter().flatten().peekable();
+        // The versions before and after the event each require READ in their own ACL.
+        let is_readable =
+            |version: &&Version| is_visible && self.permits(version.acl.as_ref(), perms::READ);
+        let before = event.before.as_ref().filter(is_readable);
+        let after = event.after.as_ref().filter(is_readable);
+        let hides_before = event.before.is_some() && before.is_none();
+        let hides_after = event.after.is_some() && after.is_none();
+
+        // The author requires ADMIN now, and in the ACL of each known version. If neither version
+        // is known, there is no ACL to check and the author stays hidden.
+        let mut known_versions = event.before.iter().chain(&event.after).peekable();
         let sees_author = self.is_admin
-            && may_read
+            && is_visible
             && event.zxid > barrier.hides_authors_through
-            && known.peek().is_some()
-            && known.all(|version| self.permits(version.acl.as_ref(), perms::ADMIN));
-        let has_session = sees_author && event.session != SessionId::NONE;
+            && known_versions.peek().is_some()
+            && known_versions.all(|version| self.permits(version.acl.as_ref(), perms::ADMIN));
+        let shows_session = sees_author && event.session != SessionId::NONE;
 
-        let (new_version, ending) = match action {
-            Action::SetData { version } => (after.map(|_| *version), None),
+        let (new_version, session_ending) = match action {
+            Action::SetData { version } if after.is_some() => (Some(*version), None),
             Action::DeleteWithSession(ending) => (None, Some(ending.name())),
             _ => (None, None),
         };
-        let is_acl = matches!(event.action, Action::SetAcl { .. });
-        let data = |version: Option<&Version>| {
-            version.filter(|_| !is_acl).map(|version| data(&version.data))
+
+        // A setACL shows the ACLs of the readable versions. Any other event shows their data.
+        let is_set_acl = matches!(event.action, Action::SetAcl { .. });
+        let shown_data = |version: Option<&Version>| {
+            if is_set_acl { None } else { version.map(|version| data(&version.data)) }
         };
-        let acl =
-            |version: Option<&Version>| Some(acl_texts(version.filter(|_| is_acl)?.acl.as_ref()?));
-        let bytes = before.zip(after).filter(|_| with_diff && !is_acl);
-        let lines = bytes.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
+        let shown_acl = |version: Option<&Version>| {
+            if is_set_acl { version?.acl.as_ref().map(acl_texts) } else { None }
+        };
+        let compared = if with_diff && !is_set_acl { before.zip(after) } else { None };
+        let lines =
+            compared.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
 
         Change {
             zxid: event.zxid.to_string(),
             time_ms: event.time_ms,
             operation: action.name(),
             is_in_multi: event.is_in_multi,
-            with_session: ending,
-            session: has_session.then_some(Session(event.session)),
+            with_session: session_ending,
+            session: shows_session.then_some(Session(event.session)),
             // `add_authors` fills these in.
             address: None,
             identities: None,
             member: None,
-            size: after.and(event.size),
+            size: if after.is_some() { event.size } else { None },
             version: new_version,
-            is_hidden: !may_read
-                || versions.iter().flatten().count() > before.iter().chain(&after).count(),
-            before: data(before),
-            after: data(after),
-            acl_before: acl(before),
-            acl_after: acl(after),
+            is_hidden: !is_visible || hides_before || hides_after,
+            before: shown_data(before),
+            after: shown_data(after),
+            acl_before: shown_acl(before),
+            acl_after: shown_acl(after),
             difference: lines.as_deref().map(line_texts),
         }
     }
