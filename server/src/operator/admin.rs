@@ -55,17 +55,21 @@ use std::time::Duration;
 /// Java's exit code for an AdminServer that cannot start.
 pub(crate) const EXIT_ADMIN_SERVER: i32 = 4;
 
-/// The port is not tried again in the background: that could take it from its owner during a
-/// restart of that service.
+/// The advice in the health report if the AdminServer could not start. The server does not retry in
+/// the background: if another service owns the port, a retry could take the port while that service
+/// restarts.
 const UNSERVED_REMEDY: &str = "this server has no probes or console. Correct the cause, choose \
                                another admin.serverPort or set admin.enableServer=false; then \
                                reload or restart the server";
 
 pub(crate) struct AdminServer {
     config: AdminConfig,
+    /// The running server; `None` before [`Self::attach`] and after [`Self::detach`].
     attached: RwLock<Option<Arc<AttachedServer>>>,
-    /// Counts calls of [`Self::attach`]. A restore waits for the next one.
+    /// Counts calls of [`Self::attach`]. A restore restarts the server, and waits for this count
+    /// to change before it responds.
     attachments: Mutex<u64>,
+    /// Notified when `attachments` changes.
     attached_again: Condvar,
     /// Serialises the rendering of responses, since a large one needs much memory.
     response_lock: Mutex<()>,
@@ -75,10 +79,11 @@ pub(crate) struct AdminServer {
     log_level_limiter: Mutex<RateLimiter>,
     /// The name of this machine.
     host: String,
+    /// The static files of the web console.
     page: Page,
 }
 
-/// The running server, as far as the AdminServer needs it.
+/// The parts of the running server that the AdminServer uses, and the console's state about it.
 pub(crate) struct AttachedServer {
     pub dispatcher: Arc<Dispatcher>,
     pub services: Arc<Services>,
@@ -99,8 +104,9 @@ impl AdminServer {
     /// Binds the port and starts serving, unless the AdminServer is disabled.
     ///
     /// # Errors
-    /// The port cannot be bound, for which the exit code is 4 as in Java, or its certificates
-    /// cannot be used. A member continues, so the failure is also recorded in `sockets`.
+    /// The port cannot be bound (exit code 4, as in ZooKeeper), or its certificates cannot be used.
+    /// An ensemble member keeps running without an AdminServer, so the failure is also recorded in
+    /// `sockets`, for the health checks.
     pub(crate) fn start(
         config: &ServerConfig,
         sockets: &mut Sockets,
@@ -145,8 +151,8 @@ impl AdminServer {
         let listener = sockets.http_listener(ADMIN, config.address, config.port)?;
         let port = listener.local_addr()?.port();
 
-        // Java takes the number for microseconds in the command snapshot, and for milliseconds in
-        // restore.
+        // ZooKeeper reads the same configured interval as microseconds for `snapshot`, but as
+        // milliseconds for `restore`. The two limiters below do the same.
         let interval = config.rate_limiter_interval;
         let server = Arc::new(Self {
             attached: RwLock::default(),
@@ -214,11 +220,13 @@ impl AdminServer {
             .as_ref()
             .filter(|attached| !attached.services.is_stopping() && attached.views.is_serving());
         if serving.is_none() && (command.requires_serving() || command == AdminCommand::Monitor) {
-            // Java fails with a null pointer when it has no server to ask for metrics.
+            // ZooKeeper reports this error with status 200. Its `monitor` command instead throws a
+            // NullPointerException when there is no server, which results in status 500.
             return refuse(if command.requires_serving() { 200 } else { 500 }, NOT_SERVING);
         }
 
-        // `shed_connections` checks its caller itself, so that a refusal is audited.
+        // `shed_connections` needs authorisation too, but its handler checks the caller, so that a
+        // refusal is written to the audit log.
         if matches!(command, AdminCommand::Snapshot | AdminCommand::Restore)
             && let Some(attached) = serving
             && let Err((status, error)) = authorization::authorize_command(attached, request)
@@ -226,7 +234,7 @@ impl AdminServer {
             return refuse(status, error);
         }
         if command.requires_post() != (request.method == "POST") {
-            // Here, too, Java fails with a null pointer.
+            // ZooKeeper throws a NullPointerException for the wrong method.
             let allowed_methods = if command.requires_post() { "POST" } else { "GET, HEAD" };
             return refuse(405, &format!("{name} requires method {allowed_methods}"))
                 .with_header("Allow", allowed_methods);
@@ -333,19 +341,20 @@ impl Handler for AdminServer {
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         let commands = self.config.command_url.as_str();
         let path = request.path.as_str();
-        let under_commands =
+        // The rest of the path after `admin.commandURL`; `None` for all other routes.
+        let command_path =
             path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
 
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
-            "OPTIONS" if under_commands.is_some() => {
+            "OPTIONS" if command_path.is_some() => {
                 return Response::empty(200).with_header("Allow", "GET, HEAD, POST, OPTIONS");
             }
             "TRACE" => return Response::empty(403),
             _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST, OPTIONS"),
         }
 
-        match under_commands {
+        match command_path {
             Some("" | "/") => command_index(commands),
             Some(rest) => self.command(&rest[1..], request, body),
             None => login_proxy::handle(request, |request| self.route(request, body)),
@@ -363,7 +372,8 @@ fn command_index(commands: &str) -> Response {
         format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name())
     };
     let page: String = AdminCommand::ALL.iter().map(line).collect();
-    // `reject_cross_site` recognises these links by their `Referer`.
+    // This policy makes a browser send `Referer` when the user follows one of the links.
+    // `reject_cross_site` uses that header to recognise a request from this server's own page.
     Response::text(200, "text/html;charset=utf-8", page)
         .with_header("Referrer-Policy", "same-origin")
 }
@@ -374,12 +384,15 @@ fn metrics(attached: Option<&AttachedServer>, request: &Request) -> Response {
         Some(attached) if attached.services.config.operator.metrics == MetricsProvider::Null => {
             Response::error_page(404, "Metrics are disabled by metricsProvider.className.")
         }
-        Some(attached) => metrics_page::render(attached.views.families(true), request),
+        Some(attached) => {
+            let with_process_info = true;
+            metrics_page::render(attached.views.families(with_process_info), request)
+        }
         None => metrics_page::render(prometheus::process(), request),
     }
 }
 
-/// Answers in Jackson's layout.
+/// Responds with indented JSON, formatted as by Jackson, the JSON library of ZooKeeper.
 fn answer(outcome: Result<impl Serialize, Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, pretty(&response)),
@@ -391,7 +404,8 @@ fn refuse(status: u16, error: &str) -> Response {
     json(status, pretty(&ErrorResponse::new(error)))
 }
 
-/// Answers on one line, as the routes that share their responses with the command line do.
+/// Responds with JSON on a single line. The routes that share their responses with `oxkeeper cli`
+/// use this format.
 fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, to_line(&response) + "\n"),
@@ -418,7 +432,7 @@ fn set_trace_mask(attached: Option<&AttachedServer>, request: &Request) -> Respo
     json(200, responses::success(name, TraceMask { tracemask: mask }))
 }
 
-/// Answers commands that need no server before one is attached.
+/// Renders a command while no server is attached. Only commands that need no server get here.
 fn without_server(command: AdminCommand) -> String {
     let version = oxkeeper_monitor::version::full();
     let environment = environment::gather(&version);

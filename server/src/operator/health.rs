@@ -1,5 +1,8 @@
 //! Collects the inputs of the [`oxkeeper_monitor::health`] checks, and reports changes to the log
-//! and the service manager.
+//! and the service manager (systemd).
+//!
+//! A *finding* is one problem that a check reports. A *turn* is one iteration of a reactor's event
+//! loop.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -30,10 +33,13 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let observations = &services.health;
     let now = services.now();
 
-    // Except at shutdown, the status changes under the core's lock, so it is read under it too.
+    // Except at shutdown, the status changes only while the core is locked. Reading the status
+    // under that lock keeps it consistent with the values that are read from the core.
     let core = dispatcher.core();
-    let ensemble =
-        config.ensemble.as_ref().map(|own| observations.ensemble(own, core.peer(), now.mono_ms));
+    let ensemble = config
+        .ensemble
+        .as_ref()
+        .map(|startup_config| observations.ensemble(startup_config, core.peer(), now.mono_ms));
     let write_pending_since_ms = observations.sample_write_progress(&core, now.mono_ms);
     let is_read_only = core.is_read_only();
     let status = services.status.get();
@@ -42,6 +48,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
 
     let tree = dispatcher.tree();
     let keeper_znodes = KEEPER_ZNODES.into_iter().filter(|path| tree.get(path).is_some()).collect();
+    // ZooKeeper 3.4 has neither container nor TTL znodes.
     let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
     let has_newer_znodes = is_for_3_4 && tree.any_container_or_ttl_node().is_some();
     let last_zxid = tree.last_zxid();
@@ -126,23 +133,28 @@ pub(crate) fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
     )
 }
 
-/// Reports each change once: to the log, and to the service manager.
+/// Identifies a finding across checks: its kind, the member that it concerns, and its subject.
+type FindingKey = (Kind, Option<Sid>, String);
+
+/// Runs the health checks periodically, and reports each change once to the log and the service
+/// manager.
 #[derive(Default)]
 pub(crate) struct HealthReporter {
-    next_ms: u64,
-    /// The number of elections when the last one was logged.
+    next_check_ms: u64,
+    /// The number of completed elections at the time of the last election log line.
     logged_elections: u64,
-    /// The logged findings that are still open, with severity and text.
-    reported: BTreeMap<(Kind, Option<Sid>, String), (Severity, String)>,
-    summary: String,
+    /// The logged findings that are still open, each with its logged severity and message.
+    reported: BTreeMap<FindingKey, (Severity, String)>,
+    /// The status line that was last sent to the service manager.
+    notified_summary: String,
 }
 
 impl HealthReporter {
     pub(crate) fn poll(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
-        if now_ms < self.next_ms {
+        if now_ms < self.next_check_ms {
             return;
         }
-        self.next_ms = now_ms + CHECK_INTERVAL_MS;
+        self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
 
         self.log_new_leader(dispatcher);
         let health = check_for(dispatcher, Audience::Operator);
@@ -154,15 +166,19 @@ impl HealthReporter {
 
     fn log_new_leader(&mut self, dispatcher: &Dispatcher) {
         let core = dispatcher.core();
-        let leader = core.peer().upstream().filter(|_| core.peer().is_serving());
+        let leader = core.peer().upstream();
+        let is_serving = core.peer().is_serving();
         let role = core.peer().role();
         let counts = core.counts().peer;
         drop(core);
 
         let elections = counts.leaders_found_by_cause.iter().sum();
-        if let Some(leader) = leader.filter(|_| elections != self.logged_elections) {
+        if let Some(leader) = leader
+            && is_serving
+            && elections != self.logged_elections
+        {
             self.logged_elections = elections;
-            // It begins with ZooKeeper's wording.
+            // Up to the semicolon, the line has ZooKeeper's wording.
             let role = if role == Role::Leading { "LEADING" } else { "FOLLOWING" };
             info!(
                 "{role} - LEADER ELECTION TOOK - {} MS; {}",
@@ -172,24 +188,32 @@ impl HealthReporter {
         }
     }
 
+    /// Logs the findings that were resolved, and those that are new or have become more severe.
     fn log_findings(&mut self, health: &Health) {
         let key = |finding: &Finding| (finding.kind, finding.member, finding.subject.clone());
         let active: Vec<&Finding> =
             health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
 
-        self.reported.retain(|known, (_, what)| {
-            // A member is still missing if `no-quorum` has replaced its finding.
+        self.reported.retain(|reported_key, (_, message)| {
+            let (kind, _, _) = reported_key;
+            // `no-quorum` replaces the findings about missing members. Those members are still
+            // missing, so their findings must not be logged as resolved.
             let is_replaced =
-                known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
-            let is_active = is_replaced || active.iter().any(|finding| key(finding) == *known);
+                *kind == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
+            let is_active =
+                is_replaced || active.iter().any(|finding| key(finding) == *reported_key);
             if !is_active {
-                info!("Health: resolved: {what} [{}]", known.0.name());
+                info!("Health: resolved: {message} [{}]", kind.name());
             }
             is_active
         });
 
         for finding in active {
-            if self.reported.get(&key(finding)).is_none_or(|(known, _)| *known < finding.severity) {
+            let is_new_or_worse = self
+                .reported
+                .get(&key(finding))
+                .is_none_or(|(logged_severity, _)| *logged_severity < finding.severity);
+            if is_new_or_worse {
                 warn!(
                     "Health: {} since {}: {} [{}]",
                     finding.message,
@@ -203,9 +227,9 @@ impl HealthReporter {
     }
 
     fn notify_service_manager(&mut self, summary: String) {
-        if self.summary != summary {
+        if self.notified_summary != summary {
             service_manager::notify_status(&summary);
-            self.summary = summary;
+            self.notified_summary = summary;
         }
     }
 }

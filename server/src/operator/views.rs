@@ -3,6 +3,9 @@
 //! Lock hold times do not grow with the amount of data: totals come from counters, and lists are
 //! read in [slices](super::slices). A list is therefore not an atomic snapshot. An item that exists
 //! throughout appears exactly once; one that is added or removed meanwhile may be missing.
+//!
+//! A *view* is the collected state, which `oxkeeper-monitor` formats. [`ViewParts`] selects the
+//! parts of the view that a command needs.
 
 mod connections;
 mod gauges;
@@ -32,13 +35,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+/// The number of most requested paths that a view lists.
 const BUSIEST_PATHS: usize = 100;
 
 pub(super) struct Views {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
     version: String,
+    /// The local time zone, for the expiry times in `dump`.
     zone: Zone,
+    /// Earlier samples of the clients' counters, from which their rates are computed.
     rates: Mutex<RateTracker>,
 }
 
@@ -54,34 +60,39 @@ impl Views {
         }
     }
 
-    /// Gathers the `needs`, under one lock at a time, and passes the view to `with`. A
-    /// leader without clients answers, too.
-    pub(super) fn gather<R>(&self, needs: ViewParts, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
-        self.gather_as(needs, Status::is_serving, with)
+    /// Collects the requested `parts`, holding one lock at a time, and passes the view to `render`.
+    /// A leader counts as serving even if it accepts no clients.
+    pub(super) fn gather<R>(
+        &self,
+        parts: ViewParts,
+        render: impl FnOnce(&ServerView<'_>) -> R,
+    ) -> R {
+        self.gather_as(parts, Status::is_serving, render)
     }
 
-    /// Whether requests are answered, at least reads.
+    /// Returns whether the server is serving, which includes read-only mode.
     pub(super) fn is_serving(&self) -> bool {
-        self.mode_and_service(Status::is_serving).1
+        let (_, is_serving) = self.mode_and_is_serving(Status::is_serving);
+        is_serving
     }
 
-    /// As [`Self::gather`]; `serves` decides whether the server counts as serving.
+    /// Works like [`Self::gather`], but the caller decides which statuses count as serving.
     pub(super) fn gather_as<R>(
         &self,
-        needs: ViewParts,
-        serves: fn(Status) -> bool,
-        with: impl FnOnce(&ServerView<'_>) -> R,
+        parts: ViewParts,
+        counts_as_serving: fn(Status) -> bool,
+        render: impl FnOnce(&ServerView<'_>) -> R,
     ) -> R {
         let reading = LazyCell::new(|| self.services.metrics.read());
-        let (mode, serving) = self.mode_and_service(serves);
+        let (mode, serving) = self.mode_and_is_serving(counts_as_serving);
 
-        let gauges = match needs.metrics {
+        let gauges = match parts.metrics {
             true if !serving => GaugeValues::not_serving(),
             true => self.gauges(mode),
             false => GaugeValues::default(),
         };
         let families = match &self.services.config.operator.metrics {
-            MetricsProvider::Prometheus { process_info, .. } if needs.metrics => {
+            MetricsProvider::Prometheus { process_info, .. } if parts.metrics => {
                 let mut families = self.services.exporter.families(
                     &self.services.metrics,
                     &reading,
@@ -99,13 +110,13 @@ impl Views {
 
         let mut view =
             ServerView { serving, version: &self.version, mode, ..ServerView::default() };
-        view.health = needs.health.then(|| health::check(&self.dispatcher));
+        view.health = parts.health.then(|| health::check(&self.dispatcher));
         view.elections = self.dispatcher.links.is_some().then(|| self.dispatcher.core().counts());
-        self.fill(needs, &mut view);
-        if needs.statistics {
+        self.fill(parts, &mut view);
+        if parts.statistics {
             view.statistics = self.statistics(&reading, mode);
         }
-        if needs.metrics {
+        if parts.metrics {
             view.metrics = Some(MetricsView {
                 reading: &reading,
                 gauges: &gauges,
@@ -117,14 +128,14 @@ impl Views {
 
         let by_path = listings::WatchesByPath(&self.dispatcher.reactors);
         let by_session = listings::WatchesBySession(&self.dispatcher.reactors);
-        let ephemerals = needs.sessions.then(|| listings::Ephemerals::new(&self.dispatcher));
+        let ephemerals = parts.sessions.then(|| listings::Ephemerals::new(&self.dispatcher));
         view.watches_by_path = Some(&by_path);
         view.watches_by_session = Some(&by_session);
         if let Some(ephemerals) = &ephemerals {
             view.ephemeral_sessions = ephemerals.owner_count();
             view.ephemerals = Some(ephemerals);
         }
-        with(&view)
+        render(&view)
     }
 
     /// Returns what `srvr` prints.
@@ -156,7 +167,7 @@ impl Views {
         // Histograms cost memory, so they are enabled by the first scrape.
         services.metrics.keep_all_distributions();
         let reading = services.metrics.read();
-        let (mode, serving) = self.mode_and_service(Status::is_serving);
+        let (mode, serving) = self.mode_and_is_serving(Status::is_serving);
         let gauges = if serving { self.gauges(mode) } else { GaugeValues::not_serving() };
 
         let mut families =
@@ -172,6 +183,7 @@ impl Views {
         families
     }
 
+    /// Returns the value of `zk_peer_state`; `None` on a standalone or read-only server.
     fn peer_state(&self) -> Option<&'static str> {
         self.services.config.ensemble.as_ref()?;
         if self.dispatcher.core().is_read_only() {
@@ -185,18 +197,22 @@ impl Views {
         })
     }
 
+    /// On an observer, returns the id of the server that it follows, or -1 if there is none.
     fn observer_master_id(&self, mode: Mode) -> Option<i64> {
         (mode == Mode::Observer)
             .then(|| self.dispatcher.core().peer().upstream().map_or(-1, |leader| leader.0))
     }
 
-    /// Returns the mode, and whether the server serves in it: read-only, or with a status that
-    /// `serves` accepts. Role and status change under the core's lock and are read under it, or a
-    /// member that has just lost its role would pass for a serving follower.
-    fn mode_and_service(&self, serves: fn(Status) -> bool) -> (Mode, bool) {
+    /// Returns the mode, and whether the server is serving: it is in read-only mode, or
+    /// `counts_as_serving` accepts its status.
+    ///
+    /// The role and the status change while the core is locked, so both are read under that lock.
+    /// Otherwise a member that has just lost its role could combine the new role `Looking` with the
+    /// old status, and be reported as a serving follower.
+    fn mode_and_is_serving(&self, counts_as_serving: fn(Status) -> bool) -> (Mode, bool) {
         let status = &self.services.status;
         if self.services.config.ensemble.is_none() {
-            return (Mode::Standalone, serves(status.get()));
+            return (Mode::Standalone, counts_as_serving(status.get()));
         }
 
         let core = self.dispatcher.core();
@@ -206,47 +222,47 @@ impl Views {
             Role::Observing => Mode::Observer,
             Role::Following | Role::Looking => Mode::Follower,
         };
-        (mode, serves(status.get()))
+        (mode, counts_as_serving(status.get()))
     }
 
     /// Adds the requested parts that need no metrics.
-    fn fill<'v>(&'v self, needs: ViewParts, view: &mut ServerView<'v>) {
+    fn fill<'v>(&'v self, parts: ViewParts, view: &mut ServerView<'v>) {
         let Self { dispatcher, services, .. } = self;
         view.trace_mask = services.trace_mask.load(Ordering::Relaxed);
-        if needs.connections {
+        if parts.connections {
             view.connections =
                 self.connections().map(|info| connections::connection_view(&info)).collect();
         }
-        if needs.busy_paths {
+        if parts.busy_paths {
             view.busy_paths = services.busy_paths.busiest(services.now().mono_ms, BUSIEST_PATHS);
         }
-        if needs.directory_sizes {
+        if parts.directory_sizes {
             (view.data_dir_size_bytes, view.log_dir_size_bytes) =
                 unpoisoned(services.store.lock()).sizes().unwrap_or_default();
         }
 
-        if needs.configuration {
+        if parts.configuration {
             view.configuration = self.configuration();
         }
-        if needs.sessions {
+        if parts.sessions {
             view.sessions = self.sessions();
             view.connection_buckets = self.connection_buckets();
             view.zone = Some(&self.zone);
         }
-        if needs.digests {
+        if parts.digests {
             let tree = dispatcher.tree();
             view.digests = tree
                 .digest_history()
                 .map(|(zxid, digest)| DigestView { zxid, digest: digest as i64 })
                 .collect();
         }
-        if needs.keeper_features {
+        if parts.keeper_features {
             view.keeper_features = services.extensions.offer(&dispatcher.tree()).features;
         }
-        if needs.watch_summary {
+        if parts.watch_summary {
             view.watch_summary = self.watch_summary();
         }
-        if needs.environment {
+        if parts.environment {
             view.environment = environment::gather(&self.version);
         }
     }
@@ -255,6 +271,8 @@ impl Views {
     fn configuration(&self) -> ConfigurationView {
         let services = &self.services;
         let mut view = ConfigurationView::from_config(&services.config, services.client_port());
+
+        // `conf` prints -1 for a port that is not open.
         view.secure_client_port = services.secure_port.number().map_or(-1, i32::from);
         if services.client_port() == 0 {
             view.client_port = -1;

@@ -90,14 +90,14 @@ fn lines(attached: &AttachedServer) -> String {
         }
     });
 
-    let needs = ViewParts {
+    let parts = ViewParts {
         statistics: true,
         configuration: true,
         directory_sizes: true,
         metrics: true,
         ..ViewParts::default()
     };
-    attached.views.gather(needs, |view| {
+    attached.views.gather(parts, |view| {
         let mut beans = Beans {
             config: &services.config,
             secure_address: services.secure_port.address(),

@@ -13,8 +13,8 @@ pub(super) struct FanOut<'a> {
     client_admin: &'a ClientAdmin,
     /// This server's id; `None` when standalone.
     me: Option<Sid>,
-    /// The other members, each with the reason if it has failed to answer.
-    others: BTreeMap<Sid, Option<RpcError>>,
+    /// The other members, each with the error of its failed query, or `None` if no query failed.
+    peer_errors: BTreeMap<Sid, Option<RpcError>>,
 }
 
 /// What a member has answered.
@@ -34,34 +34,38 @@ impl<T> MemberResponse<T> {
 impl<'a> FanOut<'a> {
     pub(super) fn new(client_admin: &'a ClientAdmin) -> Self {
         if client_admin.members.is_none() {
-            return Self { client_admin, me: None, others: BTreeMap::new() };
+            return Self { client_admin, me: None, peer_errors: BTreeMap::new() };
         }
         let core = client_admin.dispatcher.core();
         let me = core.peer().me();
         let others = core.peer().config().members.keys().filter(|sid| **sid != me);
-        Self { client_admin, me: Some(me), others: others.map(|sid| (*sid, None)).collect() }
+        Self { client_admin, me: Some(me), peer_errors: others.map(|sid| (*sid, None)).collect() }
     }
 
-    /// Returns the answers of the members that give one. The first is this member's.
+    /// Queries this server and each peer that has not failed an earlier query. Returns the
+    /// responses that arrived, with this server's response first.
     pub(super) fn query_all<Q: Rpc>(&mut self, request: &Q) -> Vec<MemberResponse<Q::Response>> {
-        let present = self.others.iter().filter(|(_, missing)| missing.is_none());
-        let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
+        let responsive = self.peer_errors.iter().filter(|(_, error)| error.is_none());
+        let responsive: Vec<Sid> = responsive.map(|(sid, _)| *sid).collect();
         let mut answers = self.query_one(self.me, request).into_iter().collect::<Vec<_>>();
-        answers.extend(self.query_peers(&present, request));
+        answers.extend(self.query_peers(&responsive, request));
         answers
     }
 
+    /// Queries one member. The request is handled locally if `member` is this server or `None`.
+    /// Returns `None` if a peer does not respond.
     pub(super) fn query_one<Q: Rpc>(
         &mut self,
         member: Option<Sid>,
         request: &Q,
     ) -> Option<MemberResponse<Q::Response>> {
-        match member.filter(|_| member != self.me) {
-            Some(other) => self.query_peers(&[other], request).pop(),
-            None => Some(MemberResponse { member, response: request.handle(self.client_admin) }),
+        match member {
+            Some(peer) if member != self.me => self.query_peers(&[peer], request).pop(),
+            _ => Some(MemberResponse { member, response: request.handle(self.client_admin) }),
         }
     }
 
+    /// Sends a request to other members, and records the error of each member that fails.
     fn query_peers<Q: Rpc>(
         &mut self,
         others: &[Sid],
@@ -75,11 +79,14 @@ impl<'a> FanOut<'a> {
 
         let mut answers = Vec::new();
         for (member, outcome) in others.iter().zip(outcomes) {
-            // A member answers `null` to a request that its release does not know.
-            let read = |text: Vec<u8>| serde_json::from_slice(&text).ok();
-            match outcome.and_then(|text| read(text).ok_or(RpcError::Silent)) {
+            // A member answers `null` to a request that its release does not know. A response that
+            // cannot be parsed counts as if the member had ignored the request.
+            let parse = |text: Vec<u8>| serde_json::from_slice(&text).ok();
+            match outcome.and_then(|text| parse(text).ok_or(RpcError::Silent)) {
                 Ok(response) => answers.push(MemberResponse { member: Some(*member), response }),
-                Err(missing) => drop(self.others.insert(*member, Some(missing))),
+                Err(error) => {
+                    self.peer_errors.insert(*member, Some(error));
+                }
             }
         }
         answers
@@ -87,25 +94,25 @@ impl<'a> FanOut<'a> {
 
     /// Returns whether every member has answered every request.
     pub(super) fn is_complete(&self) -> bool {
-        self.others.values().all(Option::is_none)
+        self.peer_errors.values().all(Option::is_none)
     }
 
-    /// Returns whether a server is reachable but did not answer. A banned client could reconnect
-    /// there.
+    /// Returns whether a server is reachable but did not answer. Such a server may not have applied
+    /// the ban of `endsession`, so the banned client could reconnect there.
     pub(super) fn has_unresponsive_member(&self) -> bool {
-        self.others.values().any(|missing| *missing == Some(RpcError::Silent))
+        self.peer_errors.values().any(|error| *error == Some(RpcError::Silent))
     }
 
     /// Lists the members that have not answered, each with the cause.
     pub(super) fn missing(&self) -> Vec<MissingMember> {
-        let entry = |(member, missing): (&Sid, &Option<RpcError>)| {
-            let cause = match (*missing)? {
+        let entry = |(member, error): (&Sid, &Option<RpcError>)| {
+            let cause = match (*error)? {
                 RpcError::Unreachable => "it is down, or its election port cannot be reached",
                 RpcError::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
                 RpcError::Busy => "it is overloaded",
             };
             Some(MissingMember { member: member.0, cause: cause.to_owned() })
         };
-        self.others.iter().filter_map(entry).collect()
+        self.peer_errors.iter().filter_map(entry).collect()
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! The messages are defined in [`oxkeeper_admin_api::members`]. Each lock is held only for a
 //! bounded number of connections or watches.
+//!
+//! A *front* holds the connections of one reactor, and a *slot* is the index of a connection in its
+//! front. The watch tables identify a watcher by its slot.
 
 use super::{ClientAdmin, authors, end_session, truncate};
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -50,6 +53,8 @@ pub(super) trait Rpc: Clone {
     fn handle(&self, client_admin: &ClientAdmin) -> Self::Response;
 }
 
+/// Implements [`Rpc`] for each line `Request => Response, handler;`, and defines `respond`, which
+/// calls the handler of a request and returns the response as JSON.
 macro_rules! requests {
     ($($request:ident => $response:ty, $handle:path;)*) => {
         $(impl Rpc for $request {
@@ -88,13 +93,17 @@ requests! {
 /// Answers the request of another member, with `null` if it is unknown.
 pub(super) fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRequest) {
     let request = serde_json::from_slice(&rpc_request.payload);
+    // `()` is serialised as `null`.
     let work = || Ok(request.map_or(to_line(&()), |request| respond(client_admin, &request)));
+
+    // If the throttle refuses the request, no response is sent.
     let response = client_admin.rpc_throttle.run(|| client_admin.is_stopping(), work);
     if let (Some(members), Ok(response)) = (&client_admin.members, response) {
         members.respond(rpc_request, response.into_bytes());
     }
 }
 
+/// Returns the connections that put the most load on this server.
 fn heaviest(client_admin: &ClientAdmin, _: &Heaviest) -> Clients {
     client_admin.views.clients(Selection { limit: MAX_HEAVIEST_CLIENTS, ..Selection::default() })
 }
@@ -169,44 +178,54 @@ fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
         (WatcherType::PersistentRecursive, "recursive"),
     ];
 
-    let mut found = None;
+    // Stays `None` if the session has no connection to this server.
+    let mut session_watches = None;
     each_connection(client_admin, |reactor, _, info| {
         if info.session == session {
             let watches = reactor.shared.watches();
             let watch = |path: &str| {
-                let own = kinds.iter().filter(|(kind, _)| watches.contains(path, info.slot, *kind));
+                let set_kinds =
+                    kinds.iter().filter(|(kind, _)| watches.contains(path, info.slot, *kind));
                 Watch {
                     path: path.to_owned(),
-                    kinds: own.map(|(_, name)| (*name).to_owned()).collect(),
+                    kinds: set_kinds.map(|(_, name)| (*name).to_owned()).collect(),
                 }
             };
             let paths = limit_paths(watches.sample_paths_of(info.slot, MAX_PATHS));
-            found = Some(paths.map(watch).collect::<Vec<_>>());
+            session_watches = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });
 
     let selection = Selection { limit: 1, session: Some(session), ..Selection::default() };
-    let client = found.as_ref().and_then(|_| client_admin.views.clients(selection).clients.pop());
-    ClientResponse { client, watches: found }
+    let is_connected = session_watches.is_some();
+    let client =
+        if is_connected { client_admin.views.clients(selection).clients.pop() } else { None };
+    ClientResponse { client, watches: session_watches }
 }
 
 /// A path whose watchers are wanted.
 struct Watched<'a> {
     path: &'a str,
-    /// The index of a child in the request; `None` for the znode itself and those above it.
+    /// The index of a child in the request; `None` for the znode itself and its ancestors.
     child: Option<usize>,
-    kinds: &'static [(Table, Mode, &'static str)],
+    /// The kinds of watches to report for this path.
+    kinds: &'static [WatchKind],
 }
 
-const KINDS: [(Table, Mode, &str); 4] = [
-    (Table::Data, Mode::PersistentRecursive, "recursive"),
+/// A kind of watch: the table that stores it, its mode, and its name in a response.
+type WatchKind = (Table, Mode, &'static str);
+
+const RECURSIVE: WatchKind = (Table::Data, Mode::PersistentRecursive, "recursive");
+const ALL_KINDS: [WatchKind; 4] = [
+    RECURSIVE,
     (Table::Data, Mode::Persistent, "persistent"),
     (Table::Data, Mode::Standard, "data"),
     (Table::Child, Mode::Standard, "children"),
 ];
 
-/// Returns the connections of `sessions`, and the watchers of the children in `names`. With
-/// `itself`, those of `path` are included, and recursive watchers above it.
+/// Answers a query about a lock recipe, for `who`. Returns the connections of `request.sessions`,
+/// and the watchers of the children in `request.names`. If `request.itself` is set, it also returns
+/// the watchers of `request.path` and the recursive watchers of its ancestors.
 fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
     let now_ms = client_admin.dispatcher.services.now().wall_ms;
     let sessions: BTreeSet<SessionId> = request.sessions.iter().copied().map(SessionId).collect();
@@ -223,19 +242,21 @@ fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
         request.names.iter().map(|name| super::who::child_path(&request.path, name)).collect();
     let wanted = watched_paths(request, &children);
 
-    let mut found = Vec::new();
-    let mut count = 0;
+    // At most `MAX_WATCHERS` are listed, but all are counted.
+    let mut listed = Vec::new();
+    let mut watch_count = 0;
     for reactor in &client_admin.dispatcher.reactors {
-        // Without the front's lock a slot could get another connection in between.
+        // The front stays locked from reading a watcher's slot until looking up its connection.
+        // Otherwise a new connection could reuse the slot and be reported as the watcher.
         let front = unpoisoned(reactor.front.lock());
         let watches = reactor.shared.watches();
         for watched in &wanted {
             for (table, mode, kind) in watched.kinds {
-                let (all, slots) = watches.watchers_of(watched.path, *table, *mode);
-                count += all;
-                let slots = slots.take(MAX_WATCHERS - found.len());
+                let (count, slots) = watches.watchers_of(watched.path, *table, *mode);
+                watch_count += count;
+                let slots = slots.take(MAX_WATCHERS - listed.len());
                 let infos = slots.filter_map(|slot| front.connections_in(slot..slot + 1).next());
-                found.extend(infos.map(|info| (watched, *kind, info)));
+                listed.extend(infos.map(|info| (watched, *kind, info)));
             }
         }
     }
@@ -248,8 +269,8 @@ fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
     };
     LockResponse {
         owners: owners.iter().map(|info| describe(info, now_ms)).collect(),
-        watchers: found.iter().map(watcher).collect(),
-        watch_count: count,
+        watchers: listed.iter().map(watcher).collect(),
+        watch_count,
     }
 }
 
@@ -258,17 +279,18 @@ fn watched_paths<'a>(request: &'a Lock, children: &'a [String]) -> Vec<Watched<'
     let mut wanted = Vec::new();
     if request.itself {
         let path = request.path.as_str();
-        wanted.push(Watched { path, child: None, kinds: &KINDS });
+        wanted.push(Watched { path, child: None, kinds: &ALL_KINDS });
 
-        // Only the recursive watches of an ancestor fire for this znode.
+        // Only the recursive watches of an ancestor fire for this znode. Each ancestor's path ends
+        // before a slash, except for the root, which is the first slash itself.
         let ancestors = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
         for ancestor in ancestors.filter(|ancestor| *ancestor != path) {
-            wanted.push(Watched { path: ancestor, child: None, kinds: &KINDS[..1] });
+            wanted.push(Watched { path: ancestor, child: None, kinds: &[RECURSIVE] });
         }
     }
 
     for (at, path) in children.iter().enumerate() {
-        wanted.push(Watched { path, child: Some(at), kinds: &KINDS });
+        wanted.push(Watched { path, child: Some(at), kinds: &ALL_KINDS });
     }
     wanted
 }
@@ -284,14 +306,14 @@ fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectRes
 
     // Ban on all reactors first. Otherwise the client could reconnect to one that was already
     // searched.
-    let mut has_returned = false;
+    let mut has_tried_to_reconnect = false;
     if let (Some(session), Some(for_ms)) = (session, bar_ms) {
         for reactor in &dispatcher.reactors {
-            has_returned |= unpoisoned(reactor.front.lock()).ban(now, session, for_ms);
+            has_tried_to_reconnect |= unpoisoned(reactor.front.lock()).ban(now, session, for_ms);
         }
     }
 
-    let is_chosen = |info: &ConnectionInfo| {
+    let should_close = |info: &ConnectionInfo| {
         let address = address_of(info);
         let matches_address =
             host == Some(address.ip()) && port.is_none_or(|port| port == address.port());
@@ -301,7 +323,7 @@ fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectRes
     let mut count = 0;
     let mut timeout_ms = 0;
     each_connection(client_admin, |reactor, front, info| {
-        if is_chosen(&info) && front.disconnect(info.slot) {
+        if should_close(&info) && front.disconnect(info.slot) {
             reactor.wakeup.wake();
             count += 1;
             timeout_ms = timeout_ms.max(info.timeout_ms);
@@ -318,7 +340,7 @@ fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectRes
         closed: closed_connections.iter().map(|info| describe(info, now.wall_ms)).collect(),
         count,
         timeout_ms,
-        has_returned,
+        has_returned: has_tried_to_reconnect,
         is_local: session.is_some_and(is_local),
         takes_clients: dispatcher.services.status.get().accepts_clients(),
     }

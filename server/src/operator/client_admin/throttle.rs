@@ -49,11 +49,11 @@ impl Throttle {
         is_stopping: impl Fn() -> bool,
         work: impl FnOnce() -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let latest = Instant::now() + MAX_WAIT;
+        let latest_start = Instant::now() + MAX_WAIT;
         let has_room = self.callers.fetch_add(1, Ordering::Relaxed) < MAX_CALLERS;
         let cooldown_end = has_room.then(|| unpoisoned(self.cooldown_end.lock()));
 
-        let outcome = match cooldown_end.filter(|cooldown_end| **cooldown_end <= latest) {
+        let outcome = match cooldown_end.filter(|cooldown_end| **cooldown_end <= latest_start) {
             Some(mut cooldown_end) => {
                 while Instant::now() < *cooldown_end && !is_stopping() {
                     let remaining = cooldown_end.saturating_duration_since(Instant::now());

@@ -4,6 +4,9 @@
 //! Permissions match the client port: listing children requires READ, and a child's owner requires
 //! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
 //! queried znode and the one that the client owns or watches.
+//!
+//! A *contender* is a child whose name is that of a known lock or election recipe. A child's
+//! *ticket* is its parsed name, a [`LockNodeName`].
 
 use super::fan_out::{FanOut, MemberResponse};
 use super::handlers::MAX_WATCHERS;
@@ -43,6 +46,7 @@ struct OwnedNode {
     owner: Option<SessionId>,
     /// `None` if the caller may not see the Stat.
     ctime: Option<i64>,
+    /// Whether the caller has ADMIN on this znode.
     is_admin: bool,
 }
 
@@ -55,8 +59,10 @@ impl OwnedNode {
 /// Collects the first znodes of a lock.
 #[derive(Default)]
 struct Candidates {
+    /// The znodes with the lowest ranks so far, at most [`MAX_LISTED`].
     first: BinaryHeap<OwnedNode>,
-    /// Persistent children that may be entries of a queue.
+    /// Persistent children that may be entries of a queue rather than of a lock. They are listed
+    /// only if an ephemeral sibling is a contender.
     ambiguous: BinaryHeap<OwnedNode>,
     has_ephemeral_contender: bool,
     ephemeral_count: usize,
@@ -88,7 +94,9 @@ impl Candidates {
 struct Lock {
     /// In the order of their sequence numbers.
     owned: Vec<OwnedNode>,
-    count: usize,
+    /// Includes the ephemerals that `owned` omits.
+    ephemeral_count: usize,
+    /// Whether the caller has ADMIN on the queried znode.
     is_admin: bool,
 }
 
@@ -175,7 +183,9 @@ impl Caller<'_> {
         let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
         let owner = match (&stat, node.owner_kind()) {
             (Some(_), OwnerKind::Ephemeral(owner)) => Some(owner),
-            // Leaving these out could make a waiter look like the holder.
+            // A sequential child with a hidden Stat and a persistent contender are listed without
+            // an owner. Either may hold the lock, so omitting it could make a waiter look like the
+            // holder.
             (None, _) if ticket.sequence.is_some() => None,
             _ if ticket.is_contender() => None,
             _ => return None,
@@ -230,7 +240,11 @@ impl Caller<'_> {
                 ));
             }
         }
-        Ok(Lock { count: candidates.ephemeral_count, owned: candidates.into_sorted(), is_admin })
+        Ok(Lock {
+            ephemeral_count: candidates.ephemeral_count,
+            owned: candidates.into_sorted(),
+            is_admin,
+        })
     }
 
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
@@ -272,7 +286,7 @@ impl Caller<'_> {
         Ok(Who {
             path: path.to_owned(),
             ephemerals: lock.owned.iter().map(row).collect(),
-            ephemeral_count: lock.count,
+            ephemeral_count: lock.ephemeral_count,
             watchers: watchers.into_iter().map(|(_, row)| row).collect(),
             watch_count: Some(watch_count),
             may_see_all: Some(may_see_all),

@@ -29,7 +29,9 @@ struct SearchResult {
     at: Instant,
     searched: usize,
     is_complete: bool,
+    /// The data length and path of each znode, largest first.
     by_data: Vec<(usize, String)>,
+    /// The child count and path of each znode, largest first.
     by_children: Vec<(usize, String)>,
 }
 
@@ -79,7 +81,7 @@ fn search(attached: &AttachedServer) -> SearchResult {
     let mut by_data = TopNodes::default();
     let mut by_children = TopNodes::default();
     let mut path = String::new();
-    // The root is the only child of a parent that does not exist.
+    // The stack starts with an artificial parent, whose only child is the root (the empty name).
     let mut parents = vec![Parent { path_bytes: 0, page: 0, names: vec!["".into()] }];
 
     slices::walk((), |(), budget| {
@@ -100,7 +102,9 @@ fn search(attached: &AttachedServer) -> SearchResult {
                         let cost = parent.names.iter().map(|name| path_visit_cost(name)).sum();
                         *budget = budget.saturating_sub(cost);
                     }
-                    None => drop(parents.pop()),
+                    None => {
+                        parents.pop();
+                    }
                 }
                 continue;
             };

@@ -33,7 +33,7 @@ pub(super) fn overview(
     let dispatcher = &attached.dispatcher;
     let services = &attached.services;
     let only_from = (!client_admin::may_see_clients(dispatcher, ids)).then_some(peer);
-    let needs = ViewParts {
+    let parts = ViewParts {
         connections: true,
         statistics: true,
         directory_sizes: true,
@@ -62,9 +62,10 @@ pub(super) fn overview(
     busy_paths.retain(|busy| busy.reads + busy.writes >= min_rate);
     let busiest = busiest_namespaces(&reading, may_see);
 
-    // Both sizes are those of the same directory if there is only one.
+    // If `dataDir` and `dataLogDir` are the same directory, both sizes measure it, so they must not
+    // be added.
     let has_two_directories = services.config.data_dir != services.config.data_log_dir;
-    attached.views.gather(needs, |view| Overview {
+    attached.views.gather(parts, |view| Overview {
         version: view.version.to_owned(),
         serving: view.serving,
         mode: view.mode.as_str().to_owned(),
@@ -129,7 +130,7 @@ fn members(quorum: &QuorumView) -> Vec<Member> {
 /// Returns the connections of this member, or only those from one address.
 fn connections(all: &[ConnectionView], only_from: Option<IpAddr>) -> Vec<Connection> {
     let mut shown: Vec<_> = all.iter().collect();
-    shown.retain(|view| only_from.is_none_or(|own| own == view.address.ip().to_canonical()));
+    shown.retain(|view| only_from.is_none_or(|host| host == view.address.ip().to_canonical()));
     // If there are too many, show those with the most requests.
     if shown.len() > MAX_CONNECTIONS {
         shown.sort_by_key(|view| Reverse(view.received));

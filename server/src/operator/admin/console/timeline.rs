@@ -47,7 +47,7 @@ struct Condition {
 /// An incident on the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Event {
-    /// Key of the condition; empty for what has no duration.
+    /// Key of the condition; empty for an event without a duration.
     key: String,
     at_ms: i64,
     /// `None` while it lasts. Equal to the beginning if it has no duration, such as a new leader.
@@ -232,11 +232,12 @@ impl Sampler {
         };
 
         let now = dispatcher.services.now();
-        let found = leader(&dispatcher);
+        let current_leader = leader(&dispatcher);
         let conditions = conditions(&dispatcher);
         {
             let mut records = unpoisoned(self.records.lock());
-            if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader))
+            if let Some((leader, counts)) = current_leader
+                && self.leader != Some(leader)
             {
                 records.record_event(now.wall_ms, describe_election(leader, &counts));
                 self.leader = Some(leader);
