@@ -162,7 +162,7 @@ impl Config {
     /// (hexadecimal). Of equal keys the last one counts.
     ///
     /// # Errors
-    /// Those of [`Self::parse`].
+    /// The same as for [`Self::parse`].
     pub fn from_entries<'a>(
         entries: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
@@ -246,6 +246,9 @@ impl Config {
     /// Returns the text, without a newline at its end.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
+        // Java reads the lines into a `Properties` table, and copies them in that table's order
+        // into a `HashMap` by server id. Both tables determine the order of the output. The size of
+        // the first depends on the number of keys; the extra key is `version`.
         let keys = self.members.len() + self.groups.len() + self.weights.len() + 1;
         let by_key = |sid: &i64| properties_bucket(&format!("server.{sid}"), keys);
         for sid in hash_map_order(self.members.keys().map(|sid| sid.0), by_key) {
@@ -328,7 +331,8 @@ impl Config {
         self.members.keys().any(|sid| self.has_same_address(*sid, other) == Some(true))
     }
 
-    /// Returns whether a server has a common address in both; `None` if one of them has a wildcard.
+    /// Returns whether a server has a common address in both configurations. Returns `None` if that
+    /// cannot be told: one of them lacks the server, or the ports match but a host is a wildcard.
     fn has_same_address(&self, sid: Sid, other: &Config) -> Option<bool> {
         let ours = &self.members.get(&sid)?.addresses;
         let theirs = &other.members.get(&sid)?.addresses;
@@ -341,8 +345,9 @@ impl Config {
         has_real_host.then(|| ours.iter().any(|address| theirs.contains(address)))
     }
 
-    /// Returns the configuration with real hosts in place of wildcards, from the first of the
-    /// `known` ones that has any for the member.
+    /// Returns the configuration with real hosts in place of wildcard addresses such as `0.0.0.0`.
+    /// The hosts of a member are taken from the first configuration in `known` that has a real host
+    /// for it.
     ///
     /// A member may write a wildcard in its own line, and as the leader it passes that line to all.
     /// The text has to stay as it is for clients and for ZooKeeper servers, so the result only says
@@ -616,6 +621,8 @@ fn ipv4(text: &str) -> Option<Ipv4Addr> {
         return None;
     }
 
+    // The leading numbers are one byte each, from the most significant byte down. The last number
+    // must fit into the bytes that remain.
     let mut address: u32 = 0;
     for (index, byte) in bytes.iter().enumerate() {
         address |= u32::from(byte.parse::<u8>().ok()?) << (24 - 8 * index);
@@ -637,6 +644,7 @@ fn bracketed(host: &str) -> String {
 fn hash_map_order(keys: impl Iterator<Item = i64>, put_order: impl Fn(&i64) -> usize) -> Vec<i64> {
     let mut keys: Vec<i64> = keys.collect();
     let mut buckets = 16;
+    // Java's table starts with 16 buckets, and doubles when it is more than three quarters full.
     while keys.len() > buckets / 4 * 3 {
         buckets *= 2;
     }

@@ -64,7 +64,9 @@ pub struct Candidate {
     pub has_gap: bool,
 }
 
-/// What a new server has heard of the other voters (`newcomer-waits`).
+/// What this server has heard from the other voters. A server with a new data directory may have
+/// lost acknowledged writes, so it uses this summary to decide whether it may help to establish the
+/// elected leader (`newcomer-waits`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VoterSummary {
     /// A voter has offered a later history than the leader's since this server started.
@@ -120,7 +122,8 @@ enum Phase {
     Idle,
     /// Exchanging votes.
     Voting,
-    /// A quorum shares the proposal, which stands at this time unless a better vote arrives.
+    /// A quorum shares the proposal. The election ends with it at the time `until_ms`, unless a
+    /// better vote arrives first.
     Finalizing { until_ms: u64 },
     /// The election has ended with this vote, and has given this server this state.
     Decided { state: PeerState, vote: Vote },
@@ -141,7 +144,7 @@ pub struct Election {
     /// The sender and the version of the last newer configuration that was refused. It is kept so
     /// that the refusal is logged only once.
     refused_config: Option<(Sid, u64)>,
-    /// The voters by either rule.
+    /// The voters of the active and of the proposed configuration.
     voters: BTreeSet<Sid>,
     /// Servers whose connection has ended, and whose votes are not waited for.
     disconnected: BTreeSet<Sid>,
@@ -176,7 +179,8 @@ pub struct Election {
     supporters: BTreeSet<Sid>,
     /// The best offer of each voter since this server started: epoch and zxid.
     offers: BTreeMap<Sid, (i64, i64)>,
-    /// The voters that were heard in this election, and whether their histories have a gap.
+    /// The voters that have sent a LOOKING notification in this election. The value is true if the
+    /// voter's history has a gap.
     seen_voters: BTreeMap<Sid, bool>,
     pub(crate) exclusions: Exclusions,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
@@ -184,7 +188,8 @@ pub struct Election {
     waiting: VecDeque<(Sid, Notification)>,
     /// The current interval between notifications to all voters. It doubles after each timeout.
     wait_ms: u64,
-    /// Clients wait for this election, so the wait does not grow beyond [`URGENT_NOTIFICATION_MS`].
+    /// Whether clients wait for this election. If so, `wait_ms` does not grow beyond
+    /// [`URGENT_NOTIFICATION_MS`].
     is_urgent: bool,
     /// When all voters are notified again.
     resend_at_ms: u64,
@@ -307,7 +312,8 @@ impl Election {
         self.is_urgent = is_urgent;
     }
 
-    /// Records that a quorum no longer hears this server.
+    /// Records that a quorum has abandoned the leader `sid` because it was silent. The next
+    /// election does not wait for its vote.
     pub fn set_silent(&mut self, sid: Sid) {
         self.silent = Some(sid);
     }
@@ -359,7 +365,7 @@ impl Election {
         }
     }
 
-    /// Returns what decides whether the promise of a new server to the elected leader counts
+    /// Summarises the offers of the voters, compared with that of the elected leader
     /// (`newcomer-waits`).
     pub(crate) fn voter_summary(&self) -> VoterSummary {
         let vote = self.vote();
@@ -372,7 +378,8 @@ impl Election {
 
         // A server without weight cannot lead, and its acknowledgements have committed nothing.
         let is_candidate = |sid: &Sid| *sid != vote.leader && self.may_lead(*sid);
-        // A restored server understates its epoch, but may have the only copy of recent writes.
+        // A restored server votes with epoch 0, but may have the only copy of recent writes. So
+        // offers are also compared by the epoch in their zxid, which is its upper 32 bits.
         let by_data = |(epoch, zxid): (i64, i64)| (epoch.max(zxid >> 32), zxid);
         let has_newer_voter = |(sid, offer): (&Sid, &(i64, i64))| {
             let is_later = *offer > leader_offer || by_data(*offer) > by_data(leader_offer);
@@ -416,8 +423,9 @@ impl Election {
         self.original_vote = OriginalVote::default();
     }
 
-    /// Lets the vote carry the epoch of the established leader. Its zxid and round stay those of
-    /// the election, as in Java.
+    /// Replaces the epoch in the decided vote by the new epoch of the established leader, which
+    /// notifications report from now on. The vote's zxid and round stay those of the election, as
+    /// in Java.
     pub fn set_established_epoch(&mut self, epoch: i64) {
         if let Phase::Decided { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
@@ -437,6 +445,7 @@ impl Election {
     /// Handles a notification.
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
         self.followed.record_vote(from, &notification);
+        // A silent leader that sends a notification is alive, so its vote is waited for again.
         self.silent.take_if(|silent| *silent == from);
         if notification.state == Some(PeerState::Looking) {
             self.exclusions.record_looking(from);
@@ -472,6 +481,7 @@ impl Election {
             }
             AddressMatch::Elsewhere => {
                 let offer = Some((from, config.version));
+                // Remember the refusal, and log it only if it differs from the previous one.
                 if std::mem::replace(&mut self.refused_config, offer) != offer {
                     warn!("{}", Obstacle::OtherAddress { from, version: config.version });
                 }
@@ -641,10 +651,11 @@ impl Election {
 
     /// Tells a voter that its round is over, or that there is a better vote.
     ///
-    /// A server without a vote asks all voters again after the shortest wait instead. A voter
-    /// learns nothing from it and only repeats its answer, so the two would write to each other at
-    /// the speed of the network until the voter has a leader, as ZooKeeper servers do. Each answer
-    /// also restarts the wait, so the other voters, which may have a leader, would not be asked.
+    /// If this server is not a voter, it sends nothing now, and instead notifies all voters again
+    /// after the shortest wait. A voter answers every notification of a non-voter with its
+    /// unchanged vote. With an immediate correction, the two would therefore exchange messages at
+    /// network speed until the voter has a leader, as ZooKeeper servers do. Each answer would also
+    /// restart the wait, so this server would never ask the other voters, which may have a leader.
     fn send_correction(&mut self, voter: Sid) {
         if self.voters.contains(&self.me) {
             self.send(voter, self.round);
@@ -664,8 +675,10 @@ impl Election {
         } else if self.voters.contains(&notification.leader) {
             let known = self.offers.entry(notification.leader).or_default();
             *known = (*known).max(offer);
-            // No member of an ensemble votes for a restored server. So the sender has been emptied
-            // or restored since its last offer, and its vote for itself was superseded in transit.
+            // A server with an ensemble's data never votes for a restored server. So the sender has
+            // been emptied or restored since its recorded offer. Its new vote for itself never
+            // arrived, because a later notification replaces an unsent one. Lower its recorded
+            // offer to the one that it now supports.
             if notification.peer_epoch == RESTORED_EPOCH {
                 self.offers.entry(from).and_modify(|own| *own = offer.min(*own));
             }
@@ -758,9 +771,10 @@ impl Election {
             self.notify_all();
         } else if is_for_a_voter && from != self.me && self.rank(&vote) < self.rank(&self.proposal)
         {
-            // The sender may have missed the better vote, because it did not look for a leader when
-            // that arrived. Java waits until one of the two notifies all again. The order is by
-            // rank, so that of two servers that cannot agree only one answers.
+            // The sender's vote is worse than the proposal. It may have missed the proposal,
+            // because it was not LOOKING when that arrived, so repeat it. Java waits until one of
+            // the two notifies all voters again. The condition compares ranks, so that if two
+            // servers reject each other's votes, only one of them answers, and they do not loop.
             self.send_correction(from);
         }
 
@@ -826,8 +840,10 @@ impl Election {
         }
 
         self.decided_votes.insert(from, vote);
-        // A ZooKeeper leader that this server failed to reach waits for initLimit, and has no
-        // quorum to show until this server follows it again.
+        // Two leaders are joined on their own word, without a quorum of followers: a designated
+        // one, and one that this server retries after failing to reach it. If the latter runs
+        // ZooKeeper, it stays LEADING for `initLimit`, and may have no quorum until this server
+        // follows it again.
         let is_retried = vote.leader != self.me && self.exclusions.is_due_for_retry(vote.leader);
         if (self.designated == Some(vote.leader) || is_retried) && self.can_skip_voting(vote.leader)
         {
@@ -848,6 +864,7 @@ impl Election {
         }
     }
 
+    /// Makes `vote` this server's proposal in the current round.
     fn propose(&mut self, vote: &Vote) {
         self.proposal = Vote { election_epoch: self.round, ..*vote };
         self.is_first_proposal = false;

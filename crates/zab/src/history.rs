@@ -39,37 +39,50 @@ pub(crate) enum Lookup {
 }
 
 /// The history of a server.
+///
+/// A transaction counts as *committed* here once it was given to the tree. That does not prove that
+/// a quorum has committed it: a start applies the whole log, and a catch-up may apply the history
+/// of a leader that is never established. Commits are *final* only while this server serves.
+/// `last_committed` and the cache `committed` include all commits, whereas `last_final_commit` and
+/// `committed_on_disk` name only final ones.
 #[derive(Clone)]
 pub(crate) struct History {
     /// Committed transactions for learners that were briefly away: oldest first, without a hole,
     /// bounded by `cache_entries` and `cache_bytes`.
     committed: VecDeque<(Zxid, Bytes)>,
+    /// The total size of the payloads in `committed`.
     committed_bytes: usize,
     /// The transaction before the first of `committed`.
     base: Zxid,
+    /// The mark of the transaction `base`; `Mark::UNKNOWN` if this server has not seen its header.
     base_mark: Mark,
     /// The first transaction of each epoch.
     epoch_starts: EpochStarts,
-    /// The last transaction that was committed and durable here when `are_commits_final` was last
-    /// true.
+    /// The last transaction that is both finally committed and durable here, as recovered at
+    /// startup or saved at the end of a role. While commits are final this field lags behind, so
+    /// read it through `last_committed_on_disk`.
     committed_on_disk: Option<Milestone>,
-    /// Commits are final: the role is that of an established leader, or of a learner that is up to
-    /// date.
+    /// Whether commits are final, which they are while this server is an established leader or a
+    /// learner that is up to date.
     are_commits_final: bool,
     /// The last committed zxid at the end of the last role whose commits were final.
     last_final_commit: Option<Zxid>,
     /// Transactions that are logged and not committed, oldest first. Flow control on the ensemble's
     /// client connections limits their number.
     tail: VecDeque<(Zxid, Bytes)>,
+    /// The last zxid that was given to the log. It need not be durable yet.
     last_logged: Zxid,
+    /// The last zxid that was given to the tree, whether or not that commit is final.
     last_committed: Zxid,
+    /// The last zxid that the disk has reported as fsynced.
     durable: Zxid,
     cache_entries: usize,
     cache_bytes: usize,
 }
 
 impl History {
-    /// Returns a history that ends here, durable and committed.
+    /// Returns a history that ends with `last` and has no transaction in memory. Everything up to
+    /// `last` counts as durable and committed.
     pub(crate) fn new(last: Zxid, cache_entries: usize, cache_bytes: usize) -> Self {
         Self {
             committed: VecDeque::new(),
@@ -174,23 +187,28 @@ impl History {
         }
     }
 
-    /// Sets the last committed transaction that the files name.
+    /// Sets the last finally committed transaction to the value that was recovered from disk at
+    /// startup.
     pub(crate) fn set_committed_on_disk(&mut self, committed_on_disk: Option<Milestone>) {
         self.committed_on_disk = committed_on_disk;
     }
 
-    /// The last transaction that is known to be committed and is durable here. The member records
-    /// it, and refuses a leader that lacks it (`committed-stays`).
+    /// Returns the last transaction that is both finally committed and durable here. The server
+    /// persists this value, and refuses a leader that lacks the transaction (`committed-stays`).
     pub(crate) fn last_committed_on_disk(&self) -> Option<Milestone> {
         if !self.are_commits_final {
             return self.committed_on_disk;
         }
 
+        // Count the cached commits that are durable; the last of them is the answer. If there is
+        // none, the answer is the base, which precedes the cache. If not even the base is durable,
+        // the saved value still applies.
         let at = match self.committed.partition_point(|(zxid, _)| *zxid <= self.durable) {
             0 if self.base <= self.durable => Milestone { zxid: self.base, mark: self.base_mark },
             0 => return self.committed_on_disk,
             count => Milestone::of(self.committed[count - 1].0, &self.committed[count - 1].1),
         };
+        // Zxid 0 stands for an empty history, and is not a transaction.
         if at.zxid > Zxid::ZERO { Some(at) } else { self.committed_on_disk }
     }
 
@@ -203,6 +221,7 @@ impl History {
     /// [`History::mark_commits_final`].
     pub(crate) fn mark_commits_provisional(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
+        // `take` clears the flag, and returns whether commits were final until now.
         if std::mem::take(&mut self.are_commits_final) {
             self.last_final_commit = Some(self.last_committed);
         }
@@ -266,6 +285,7 @@ impl History {
         let (zxid, payload) = self.tail.pop_front().expect("the caller has looked");
         self.last_committed = zxid;
 
+        // A transaction that is not cached, or is evicted from the cache, becomes the new base.
         if self.cache_entries == 0 {
             self.base = zxid;
             self.base_mark = Mark::of(&payload);
@@ -292,10 +312,12 @@ impl History {
         }
     }
 
-    /// Commits all transactions up to a zxid, and moves them into `commits`, which is empty. For a
-    /// history that keeps none of them.
+    /// Commits all transactions up to a zxid, and moves them into `commits`, which must be empty.
+    /// The transactions bypass the cache for learners, so this may be called only if that cache is
+    /// disabled, as on a standalone server.
     pub(crate) fn commit_into(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
         debug_assert!(self.cache_entries == 0 && commits.is_empty());
+        // If the whole tail is committed, swapping the queues avoids moving each entry.
         if self.last_logged <= through {
             std::mem::swap(&mut self.tail, commits);
         } else {
@@ -353,8 +375,8 @@ impl History {
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));
     }
 
-    /// Replaces the history by another one, of which memory holds nothing. What is known to be
-    /// committed stays known.
+    /// Replaces the history by one that ends at `end` and has no transaction in memory. Only the
+    /// result of `last_committed_on_disk` is carried over from the old history.
     pub(crate) fn reset(&mut self, end: &HistoryEnd) {
         let committed_on_disk = self.last_committed_on_disk();
         *self = Self {

@@ -75,7 +75,8 @@ pub enum Outage {
 #[derive(Debug)]
 pub struct Lease {
     base_ms: AtomicU64,
-    /// The greatest age that a base had when it was replaced, since the last [`Self::read`].
+    /// The longest *lapse* since the last [`Self::read`]: the greatest age that a base had reached
+    /// when a renewal replaced it.
     lapse_ms: AtomicU64,
     /// The discriminant of an [`Outage`].
     outage: AtomicU8,
@@ -119,8 +120,9 @@ pub struct SessionLocation {
     /// One bit for each learner that has reported the session to this leader. Learners may share a
     /// bit, which can only delay the expiry.
     pub(crate) members: u64,
-    /// The last activity plus two thirds of the session timeout. If a learner's reports reach this
-    /// time without listing the session again, the client has dropped that connection.
+    /// The time of the session's last activity plus two thirds of its timeout, which is the
+    /// client's read timeout. If a learner's session reports cover this time without listing the
+    /// session again, the client has dropped that connection.
     pub(crate) silent_ms: u64,
     /// The longest timeout that a connection of the session has had in this term.
     pub(crate) timeout_ms: u64,
@@ -130,6 +132,9 @@ impl SessionLocation {
     /// Returns the session's timeout if its client may have been connected when an outage began,
     /// and may have been disconnected by it. Learners report their clients every `report_ms`.
     pub fn timeout_ms_if_interrupted(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {
+        // The last report may be one interval old, so the client may have been active that much
+        // later than recorded. `closed_ms` is when an isolated server would have closed its
+        // connection.
         let was_connected = self.silent_ms + report_ms > outage_ms.start;
         let closed_ms = outage_ms.start + failover_after_ms(self.timeout_ms);
         (was_connected && closed_ms <= outage_ms.end + OUTAGE_SKEW_MS).then_some(self.timeout_ms)

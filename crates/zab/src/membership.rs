@@ -42,8 +42,10 @@ const PERMANENT_VOTERS: usize = 3;
 /// one fresh answer does not prove that the next is fresh.
 const REACHABILITY_CHECKS: u32 = 3;
 
-/// Returns the record of the voters, prepared to override the `listed` servers at startup, or
-/// `None` if the list applies. `discarded` is the version that the operator has given up.
+/// Decides at startup whether the voters come from the membership record (`oxkeeper.members`) or
+/// from the `listed` servers. Returns the record, marked as overriding the list, or `None` if the
+/// list applies. `discarded` is the value of `oxkeeper.discardMembership`: the version of a record
+/// that the operator wants to be ignored.
 pub fn recorded_membership(
     me: Sid,
     listed: &Config,
@@ -69,20 +71,22 @@ pub fn recorded_membership(
 /// What the caller of [`Membership::step`] does before the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Nothing is expected to change soon.
+    /// Wait for the normal interval, since nothing is expected to change soon.
     Idle,
-    /// Something is in progress.
+    /// Take the next step soon, since a change or a check is in progress.
     Retry,
     /// Ask for the [`Status`] of these servers, and pass their answers to the next step.
     Poll {
         /// The servers to ask.
         servers: Vec<Sid>,
-        /// Whether each is to connect to this server's election port first.
+        /// Whether each polled server should first try to connect to this server's election port,
+        /// and report the result in its answer.
         probes: bool,
     },
     /// Transfer the leadership to this follower.
     Transfer(Sid),
-    /// Request these members, on the condition that the version is still the active one.
+    /// Request a reconfiguration to this configuration, on the condition that its version is still
+    /// the active one.
     Reconfigure(Config),
     /// Let the process exit.
     Exit,
@@ -96,6 +100,7 @@ enum Phase {
     /// The server checks that all serving peers can connect to it. The number counts the
     /// consecutive successful checks.
     Verifying(u32),
+    /// The checks have passed, and the server reports readiness.
     Ready,
 }
 
@@ -103,9 +108,12 @@ enum Phase {
 #[derive(Debug)]
 pub struct Membership {
     me: Sid,
+    /// The `server.N` lines with which this process was started.
     listed: Config,
+    /// The last size signal; `None` if there has been none.
     wanted_size: Option<usize>,
     phase: Phase,
+    /// When the process was asked to stop.
     stopping_since_ms: Option<u64>,
     /// A server with a shorter list has removed this one, so the ensemble is shrinking.
     was_removed: bool,
@@ -216,6 +224,7 @@ impl Membership {
                 self.blocked = Some(Wait::OwnAddress);
                 return Some(Action::Idle);
             }
+            // A server that has finished joining is absent only if another server has removed it.
             self.was_removed |= !is_joining;
             next.members.insert(self.me, self.listed.members.get(&self.me)?.clone());
         }
@@ -223,6 +232,7 @@ impl Membership {
         let is_unwanted = |sid: Sid| {
             self.is_surplus(config, sid) || (is_joining && !self.listed.members.contains_key(&sid))
         };
+        // Remove the unwanted members, but only if the running servers are a quorum without them.
         let mut blocked = None;
         if config.members.keys().any(|sid| is_unwanted(*sid)) {
             let Some(answers) = answers else { return Some(self.poll(view)) };
@@ -246,6 +256,7 @@ impl Membership {
         if next.members != config.members {
             return Some(self.reconfigure(view, next, answers));
         }
+        // A blocked server stays in `Joining`, since `None` would let it go on to `verify`.
         (is_joining && self.blocked.is_some()).then_some(Action::Idle)
     }
 
@@ -296,6 +307,8 @@ impl Membership {
         });
 
         let is_leaving = self.is_leaving(config);
+        // The exit is delayed only if some voter may have to be removed, and only until this server
+        // is removed or the timeout has passed. Version 0 means that the leader makes no changes.
         let is_involved = is_leaving || config.voters().any(|sid| self.may_leave(config, sid));
         let has_left = !config.members.contains_key(&self.me) && view.is_stable();
         if !is_involved || has_left || config.version == 0 || waited_ms >= STOP_TIMEOUT_MS {
@@ -334,6 +347,8 @@ impl Membership {
         let config = &view.config;
         let has_answered = |sid| sid == self.me || answers.has_answered(sid);
         let leaves = |sid| sid == self.me || answers.is_leaving(sid);
+        // If the servers that keep running are no quorum, this reconfiguration may be the last one
+        // possible. It then also removes the silent servers that were expected to leave.
         let loses_quorum = !config.quorum().is_reached(|sid| answers.is_staying(sid));
         let is_gone = |sid| loses_quorum && !has_answered(sid) && self.may_leave(config, sid);
         let next = without(config, |sid| leaves(sid) || is_gone(sid));
@@ -362,6 +377,8 @@ impl Membership {
         self.reconfigure(view, next, Some(answers))
     }
 
+    /// Returns the action that leads to the configuration `next`: the request itself, or a
+    /// leadership transfer first. A transfer is tried at most once per epoch.
     fn reconfigure(&mut self, view: &View, next: Config, answers: Option<&Answers>) -> Action {
         // A leader first transfers leadership in two cases. If it removed itself as the leader,
         // writes would pause, and it might name a successor that is stopping. If it takes no
@@ -383,6 +400,8 @@ impl Membership {
         }
     }
 
+    /// Returns a poll of the other members. Until this server is ready or stopping, the poll also
+    /// asks them to connect to it.
     fn poll(&self, view: &View) -> Action {
         let probes = !self.is_ready() && self.stopping_since_ms.is_none();
         // A listed server that is no member may belong to a second ensemble.

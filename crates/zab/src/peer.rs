@@ -71,8 +71,8 @@ pub struct Peer {
     /// `None` for a standalone server.
     election: Option<Election>,
     state: State,
-    /// The leader's epoch that was last put into this server's vote; `None` while it does not
-    /// serve.
+    /// The epoch of the established leader that this server's election notifications report; `None`
+    /// while this server does not serve.
     announced_epoch: Option<i64>,
     /// When the search for a leader began, while it is in progress, milliseconds.
     looking_since_ms: Option<u64>,
@@ -88,6 +88,7 @@ pub struct Peer {
     fsyncs: RecentFsyncs,
     isolation: Isolation,
     lease_lapse: LeaseLapse,
+    /// Chooses the observer master to connect to, if this server is an observer.
     masters: ObserverMasterSelector,
     requests: RequestEncoder,
 }
@@ -337,6 +338,7 @@ impl Peer {
                 Some(bootstrap.map_or(election_ms, |it| it.until_ms.min(election_ms)))
             }
             State::Leading(leading) => {
+                // The role returns `u64::MAX` if it has no timer.
                 Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX)
             }
             State::Following(following) => {
@@ -402,8 +404,9 @@ impl Peer {
         before_election_ms + self.shared.random_below(reconnect_ms)
     }
 
-    /// Returns when the leader of a role that serves was last confirmed, and whether it grants
-    /// leases.
+    /// If this server is serving, returns when its leader was last known to be the leader, and
+    /// whether that leader grants leases. For a learner that is the leader's last message; for a
+    /// leader it is the last confirmation by a quorum.
     fn confirmation(&self, now_ms: u64) -> Option<(u64, bool)> {
         match &self.state {
             State::Leading(leading) if leading.is_established() => {

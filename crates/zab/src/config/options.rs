@@ -10,7 +10,8 @@ use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, ZooKeeperVersion, Z
 pub struct PeerOptions {
     /// The server's id (`myid`).
     pub me: Sid,
-    /// The role if the configuration does not name this server: an observer, or else a follower.
+    /// Whether this server acts as an observer if the configuration does not list it. Otherwise it
+    /// acts as a follower then.
     pub is_observer: bool,
     /// `tickTime`, milliseconds.
     pub tick_ms: u64,
@@ -36,8 +37,8 @@ pub struct PeerOptions {
     /// The longest delay before an observer looks for a leader again
     /// (`zookeeper.observer.election.DelayMs`), milliseconds.
     pub observer_delay_ms: u64,
-    /// The longest further delay before it connects again (`zookeeper.observer.reconnectDelayMs`),
-    /// milliseconds.
+    /// The upper limit of a second random delay, which an observer adds to `observer_delay_ms`
+    /// before it connects again (`zookeeper.observer.reconnectDelayMs`), milliseconds.
     pub reconnect_delay_ms: u64,
     /// `observerMasterPort` is set: a follower serves observers there, and an observer connects to
     /// followers.
@@ -47,8 +48,8 @@ pub struct PeerOptions {
     pub connect_retry_delay_ms: u64,
     /// `zookeeper.forceSnapshotSync`.
     pub force_snapshot_sync: bool,
-    /// The number of learners that catch up from the files at a time before an observer is
-    /// refused (`zookeeper.leader.maxConcurrentSnapSyncs`).
+    /// The number of concurrent catch-ups from the files at which an observer is refused
+    /// (`zookeeper.leader.maxConcurrentSnapSyncs`).
     pub max_snap_syncs: usize,
     /// The number of concurrent catch-ups from memory at which an observer is refused
     /// (`zookeeper.leader.maxConcurrentDiffSyncs`).
@@ -144,8 +145,9 @@ pub struct DurableState {
     pub current: i64,
     /// Whether the history is complete, which decides whether the member's vote counts.
     pub standing: Standing,
-    /// The operator has confirmed that the promise of a new server counts although a voter is
-    /// missing (`newcomer-waits`).
+    /// Whether the operator has created the file `initialize` or set `db.autocreate=true`. A server
+    /// with a new data directory then helps to elect a leader although a voter is missing
+    /// (`newcomer-waits`).
     pub is_allowed_by_operator: bool,
     /// The tree does not match the history, because a log is missing or digests differ. Only a
     /// snapshot repairs it.

@@ -63,7 +63,8 @@ impl Hierarchy {
     }
 }
 
-/// Adds weights, which come from a file, without an overflow.
+/// Adds weights. A configuration may contain any `i64` as a weight, so the sum uses `i128` to avoid
+/// an overflow.
 fn total<'a>(weights: impl Iterator<Item = &'a i64>) -> i128 {
     weights.map(|weight| i128::from(*weight)).sum()
 }
@@ -97,7 +98,8 @@ impl Quorum {
         }
     }
 
-    /// Whether an oracle may let one of the voters continue alone.
+    /// Whether this is a majority quorum of exactly two voters. Only then may ZooKeeper's quorum
+    /// oracle (`oraclePath`) let one voter continue alone.
     pub fn has_two_voters(&self) -> bool {
         matches!(self, Quorum::Majority(voters) if voters.len() == 2)
     }

@@ -65,8 +65,9 @@ pub(crate) fn apply_change(
         None => apply_incremental_change(from, change, rules)?,
     };
 
-    // A ZooKeeper 3.9 member could neither follow nor restart with such a line. If the active
-    // configuration has one, there is no such member.
+    // A ZooKeeper 3.9 member could neither follow nor restart with a TLS client port in a
+    // `server.N` line. If the active configuration already has such a line, no member can be that
+    // old, so further lines are allowed.
     let is_3_10 = rules.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
     if config.has_secure_client_port() && !from.has_secure_client_port() && !is_3_10 {
         return refuse(

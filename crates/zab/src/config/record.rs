@@ -170,6 +170,8 @@ impl MembershipRecord {
         }
     }
 
+    /// Remembers `files`, the checksum of a configuration, as superseded. The oldest checksums
+    /// beyond the limit are forgotten.
     fn supersede(&mut self, files: u64) {
         self.superseded.retain(|sum| *sum != files);
         self.superseded.push(files);
@@ -186,9 +188,10 @@ impl MembershipRecord {
     /// Determines the configurations at startup. `files` and `next` are the active and the proposed
     /// configuration in the files next to zoo.cfg, and `copy` is the record of an earlier run.
     ///
-    /// If this server has left the ensemble by the record, it starts with the files and needs
-    /// quorums of both configurations. Otherwise servers that have left could form an ensemble of
-    /// their own.
+    /// If the record is later than the files and no longer lists this server, the server starts
+    /// with the files as its active configuration, and the record's as the proposed one. It then
+    /// needs a quorum of both. Otherwise removed servers with outdated files could form an ensemble
+    /// of their own.
     pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
         let is_known = |copy: &Self| {
@@ -205,8 +208,10 @@ impl MembershipRecord {
 
         let recorded_version = copy.as_ref().map(|copy| copy.active.version);
         let Some(mut copy) = copy.filter(is_known) else {
-            // Later files are those of a reconfiguration that the record has missed: under
-            // ZooKeeper, or with a full disk.
+            // There is no record, or it does not recognise the files. Files with a higher version
+            // come from a reconfiguration that the record has missed, under ZooKeeper or with a
+            // full disk. Any other unknown files were edited by the operator. Without a record,
+            // `None` compares as less than any version.
             let is_edited = recorded_version >= Some(files.version);
             let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
 

@@ -66,8 +66,9 @@ impl Election {
                 > (decision.election_epoch, self.rank(&decision))
     }
 
-    /// Returns whether a voter has left the proposal for a candidate that this server avoids. The
-    /// proposal may have no quorum without it, and both candidates would fail in every round.
+    /// Returns whether a voter that supported the proposal now votes for a candidate that this
+    /// server avoids as unreachable. The final wait must then be cancelled: the proposal may have
+    /// lost its quorum with that voter, and both candidates would fail in every round.
     pub(super) fn has_switched_to_avoided(&self, from: Sid, vote: &Vote) -> bool {
         vote.state == PeerState::Looking
             && vote.election_epoch == self.round
@@ -142,9 +143,9 @@ impl Election {
 
     /// Returns whether a vote is better than the proposal.
     pub(super) fn is_better(&self, vote: &Vote) -> bool {
-        // A server that nobody could reach gives way to a history that is only equal to its own,
-        // since the other candidate may need its vote. It does so only with its first change in a
-        // round, so that its votes cannot go in circles.
+        // If nobody could reach this server as the leader, it also accepts a lower-ranked candidate
+        // with the same epoch and zxid, since that candidate may need its vote. It does so only
+        // while it still votes for itself in this round, so that it cannot switch back and forth.
         let own = self.own_vote();
         let gives_way = self.is_first_proposal
             && self.exclusions.is_avoided(self.me)
@@ -171,9 +172,10 @@ impl Election {
         })
     }
 
-    /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in
-    /// the active configuration comes last. Servers that do not know the proposed configuration
-    /// never vote for that one.
+    /// Returns the key by which votes are ordered: epoch, zxid, whether the candidate has weight in
+    /// the active configuration, and server id. The third element is added to [`Vote::rank`]. It
+    /// ranks a candidate without weight last among equal histories, because servers that do not
+    /// know the proposed configuration never vote for such a candidate.
     pub(super) fn rank(&self, vote: &Vote) -> (i64, i64, bool, Sid) {
         let (peer_epoch, zxid, leader) = vote.rank();
         (peer_epoch, zxid, self.quorum.weight(leader) != 0, leader)

@@ -28,6 +28,7 @@ pub(crate) use restored::RESTORED_EPOCH;
 /// server. One or two also occur when the leader steps down.
 const REJECTION_THRESHOLD: u32 = 3;
 
+/// The reasons that this server knows for not supporting a candidate.
 #[derive(Debug)]
 pub(crate) struct Exclusions {
     me: Sid,
@@ -95,6 +96,8 @@ impl Exclusions {
         self.lacking_commits.insert(leader, zxid);
     }
 
+    /// Returns whether `leader` was found to lack transactions committed here, and still has the
+    /// same last zxid as then.
     pub(crate) fn lacks_commits(&self, leader: Sid, zxid: i64) -> bool {
         self.lacking_commits.get(&leader) == Some(&zxid)
     }
@@ -124,7 +127,8 @@ impl Exclusions {
         }
     }
 
-    /// Returns the unrestored member for which this restored server waits.
+    /// If this server was restored from a backup, and waits because another member was not, returns
+    /// the obstacle that names that member.
     pub(crate) fn restore_obstacle(&self) -> Option<Obstacle> {
         self.restored.as_ref()?.obstacle()
     }
@@ -154,6 +158,8 @@ impl Exclusions {
         self.rejections = None;
     }
 
+    /// Returns whether `leader` has closed enough consecutive connections without an answer to show
+    /// that it refuses this server.
     pub(crate) fn is_rejected_by(&self, leader: Sid) -> bool {
         self.rejections.is_some_and(|(sid, links)| sid == leader && links >= REJECTION_THRESHOLD)
     }
@@ -168,6 +174,8 @@ impl Exclusions {
         self.clear_rejections();
     }
 
+    /// Returns whether votes for `sid` are currently ignored because its quorum port was
+    /// unreachable.
     pub(crate) fn is_avoided(&self, sid: Sid) -> bool {
         self.unreachable.is_avoided(sid)
     }

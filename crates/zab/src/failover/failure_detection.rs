@@ -1,9 +1,9 @@
 //! Failure detection by agreement. A learner abandons a silent leader only if other voters have
 //! lost contact too, so that one bad connection causes no election (`one-link-elects-nobody`).
 //!
-//! After a heartbeat timeout, a server sends a `Suspicion` to the voters on every tick. A voter
-//! agrees if it also gets no heartbeats, or is not connected to that leader. A voter's own query
-//! counts as agreement.
+//! After a heartbeat timeout, a server *suspects* the leader: it sends a `Suspicion` to the voters
+//! on every tick. A voter agrees if it also gets no heartbeats, or is not connected to that leader.
+//! A `Suspicion` that a voter sends as its own question also counts as that voter's agreement.
 //!
 //! A leader without heartbeats from a quorum asks in the same way, and steps down only if the
 //! replies show that its followers have left. If the whole network is down no election could
@@ -146,6 +146,8 @@ impl FailureDetector {
     /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
     /// they reach the leader. An election would then restart all session timeouts for nothing.
     pub(crate) fn record_outage(&mut self, now_ms: u64, unanswered_ms: u64, round_trip_ms: u64) {
+        // A shorter silence may be only a few late answers. After a longer one, the leader gets
+        // twice the length of the outage to reconnect, up to a limit.
         if unanswered_ms >= SUSPICION_TTL_MS + 2 * round_trip_ms {
             self.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
         }
@@ -168,8 +170,9 @@ impl FailureDetector {
         let suspect = self.leader_pauses.record_vote(from)?;
         let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
 
-        // A process that votes in its first round was restarted. A pause beyond syncLimit ends the
-        // role whatever the heartbeat timeout is, so a higher one would only delay the failover.
+        // A process that votes in its first round was restarted, not paused. And a pause beyond
+        // syncLimit ends the role whatever the heartbeat timeout is, so a higher timeout would only
+        // delay the failover.
         if round <= 1 || pause_ms >= options.sync_limit_ms() {
             return None;
         }
@@ -223,6 +226,8 @@ impl FailureDetector {
         self.ask_if_due(now_ms)
     }
 
+    /// Decides what a leader does that hears no quorum. It steps down only if so many voters have
+    /// said that they left it that the rest are no quorum.
     fn check_silent_quorum(&mut self, now_ms: u64, voters: &impl Voters) -> Verdict {
         let may_follow = |sid| sid == self.me || !self.suspects(now_ms, sid);
         if !voters.are_quorum(may_follow) || mutant!(ResignsOnSilence) {
@@ -265,6 +270,8 @@ impl FailureDetector {
         is_excused || self.silence_ms(now_ms, contact) < learned_ms.max(slow_disk_ms)
     }
 
+    /// Returns whether `voter` has recently said that it does not hear the leader. If `voter` is
+    /// the leader, it has said that it hears no quorum.
     fn suspects(&self, now_ms: u64, voter: Sid) -> bool {
         self.suspected_ms.get(&voter).is_some_and(|at_ms| now_ms < at_ms + SUSPICION_TTL_MS)
     }

@@ -85,10 +85,14 @@ pub(crate) struct Isolation {
     prospect_ms: u64,
     /// When the fault last looked like a silent outage.
     silent_ms: u64,
-    /// There is no prospect, but slow links may be the only reason.
+    /// Whether the server has no prospect of a leader, but may only be waiting for slow
+    /// connections.
     is_awaiting_network: bool,
-    /// An attempt to join a leader has failed after the grace period.
+    /// Whether an attempt to join a leader has failed. It is reset while there is a prospect, so it
+    /// stays set only after the grace period (`ISOLATION_GRACE_MS`). Further attempts to connect
+    /// are then no reason to keep the clients.
     has_join_failed: bool,
+    /// The result of the last update, kept to detect a change.
     outage: Outage,
 }
 
@@ -115,6 +119,7 @@ impl Isolation {
             && self.may_be_slow_network(now_ms, situation, leases, unanswered_ms);
 
         let outage = self.classify(now_ms, leases, is_silent, has_prospect);
+        // Store the new value, and compare it with the previous one.
         let has_changed = std::mem::replace(&mut self.outage, outage) != outage;
 
         let lease_age_ms = now_ms.saturating_sub(leases.base_ms());
@@ -132,8 +137,9 @@ impl Isolation {
         let prospect_ms = if !situation.is_leaderless() || self.is_joining(situation) {
             now_ms
         } else {
-            // A server that is still in its role may be heard again at any moment, so any quorum in
-            // reach is a prospect for it.
+            // Normally only voters without a leader count, since only they can elect one. But a
+            // server that still has its role may hear its leader or followers again at any moment,
+            // so for it every reachable voter counts.
             let only_leaderless = !situation.has_heartbeat_timed_out;
             leases.quorum_reached_ms(now_ms, only_leaderless)
         };
@@ -142,6 +148,8 @@ impl Isolation {
         situation.own_pauses.silence_ms(self.prospect_ms, now_ms)
     }
 
+    /// Returns whether an attempt to join or establish a leader has advanced far enough to count as
+    /// a prospect.
     fn is_joining(&self, situation: &Situation) -> bool {
         match situation.attempt {
             None | Some(JoinAttempt::Connecting) => false,
@@ -191,6 +199,7 @@ impl Isolation {
         unanswered_ms < ISOLATION_GRACE_MS + 3 * leases.probes.max_round_trip_ms(now_ms)
     }
 
+    /// Returns the kind of outage, which decides how the threads that serve clients treat them.
     fn classify(
         &self,
         now_ms: u64,
@@ -230,9 +239,10 @@ impl Isolation {
         self.confirmed_ms = self.confirmed_ms.max(confirmed_ms);
         self.prospect_ms = now_ms;
 
-        // When the network is back, the first thing that an isolated server gets may be a reset
-        // from those that gave up on it. So the age of the lease decides, not how the role ends. A
-        // healthy lease is up to two round trips old.
+        // Decide whether the role ends in a silent outage. The reason for its end does not tell:
+        // when the network is back, an isolated server may first get a TCP reset from the servers
+        // that gave up on it. So the age of the lease decides. Even a healthy lease is up to two
+        // round trips old; the heartbeat timeout includes one of them, and the other is added here.
         let stale_ms = heartbeat_timeout_ms + leases.round_trip_ms();
         let age_ms = (now_ms + HEARTBEAT_MS).saturating_sub(leases.base_ms());
         self.has_ended_silently = role.was_leased && age_ms >= stale_ms;

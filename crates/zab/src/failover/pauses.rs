@@ -57,7 +57,7 @@ pub(crate) struct LeaderPauses {
     longest_offline_ms: u64,
     /// When the last pause was observed.
     observed_ms: Option<u64>,
-    /// How long after that the timeout is reset.
+    /// The duration after `observed_ms` for which the timeout stays raised.
     reset_after_ms: u64,
 }
 
@@ -67,8 +67,9 @@ pub(crate) struct Suspect {
     pub leader: Sid,
     /// When it was last heard.
     pub heard_ms: u64,
-    /// Its election connection has broken. The kernel of a paused process keeps that open, so a
-    /// host that goes offline need not be awaited for as long as earlier process pauses took.
+    /// Whether its election connection has broken. The kernel keeps the connection of a paused
+    /// process open, so a broken one points to a failed host or network. Such a leader is waited
+    /// for only as long as earlier pauses with a broken connection took.
     pub is_offline: bool,
 }
 
@@ -107,6 +108,7 @@ impl LeaderPauses {
 
         self.observed_ms = Some(now_ms);
         let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
+        // A single long pause does not raise the timeout: see `MAX_HARMLESS_PAUSE_MS`.
         if is_recurring || pause_ms <= MAX_HARMLESS_PAUSE_MS {
             self.longest_ms = self.longest_ms.max(pause_ms);
             if suspect.is_offline {

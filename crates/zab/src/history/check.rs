@@ -53,7 +53,8 @@ pub(crate) fn compare_histories(
     }
 }
 
-/// Returns a learner's [`HistorySummary::begin`].
+/// Returns the first transaction of an epoch, by which a leader can recognise this learner's
+/// history. It is sent as [`HistorySummary::begin`].
 pub(crate) fn identifying_epoch_start(
     epoch_starts: &EpochStarts,
     last: Zxid,
@@ -72,16 +73,21 @@ pub(crate) fn identifying_epoch_start(
     }
 }
 
-/// Returns the restore point, unless `committed` is of a later epoch and so can be compared.
+/// Returns the restore point of a restored history. Returns `None` if the history was not restored,
+/// or if `committed` is of a later epoch than the restore point. Such a transaction was written
+/// after the restore, so it can be compared in the normal way.
 fn uncovered_restore(epoch_starts: &EpochStarts, committed: Option<Milestone>) -> Option<Zxid> {
     epoch_starts
         .restore_point()
         .filter(|point| committed.is_none_or(|at| at.zxid.epoch() <= point.epoch()))
 }
 
-/// Returns whether this history begins with a restore, and the learner has other data
-/// (`unrestored-data-is-kept`). Its whole log counts as committed: after a crash its record is
-/// stale, and the members that acknowledged the last writes with it may be the restored ones.
+/// Returns whether the leader's history begins with a restore, and the learner has data that does
+/// not belong to that history (`unrestored-data-is-kept`).
+///
+/// The learner's whole log is treated as committed here. After a crash, its recorded last commit
+/// may be out of date. And the other members that acknowledged its last writes may be the restored
+/// ones, so the learner may have the only copy.
 fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
     let epoch_starts = history.epoch_starts();
     let last = summary.last.zxid;
@@ -91,6 +97,9 @@ fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
     let has_last =
         matches!(history.lookup(last), Lookup::At(mark) if mark.is_same(summary.last.mark));
     let is_contained = last <= Zxid::ZERO || last == point || has_last;
+    // Decide whether the learner's log continues the restored history. It does not if the leader
+    // does not know the learner's epoch start (`begin`), and it does if both have that transaction
+    // with a known mark. The last two arms handle a missing or unmarked epoch start.
     let continues_restore = match summary.begin {
         Some(begin) if !epoch_starts.list().contains(&begin) => false,
         Some(begin) if begin.mark != Mark::UNKNOWN => true,

@@ -1,6 +1,8 @@
 //! Tracks `acceptedEpoch`, `currentEpoch` and `currentEpoch.tmp`. A new value counts only once the
 //! disk barrier after it is done.
 
+/// The values of the epoch files. A *barrier* is a numbered marker among the disk operations, which
+/// the caller confirms once everything before it is durable. `step` is always a barrier's number.
 pub(crate) struct Epochs {
     /// The durable value of `acceptedEpoch`.
     accepted: i64,
@@ -69,6 +71,7 @@ impl Epochs {
         is_needed
     }
 
+    /// Adopts the pending epochs that are durable now that the barrier `step` is done.
     pub(crate) fn handle_barrier_done(&mut self, step: u64) {
         if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
             self.accepted = epoch;

@@ -35,7 +35,7 @@ pub struct SyncJob {
     pub through: Zxid,
     /// Whether the leader's tree is known to hold only committed transactions.
     pub is_tree_committed: bool,
-    /// Set if the learner may be unable to read some transactions.
+    /// The learner's ZooKeeper version, if that version may be unable to read some transactions.
     pub reader: Option<OldReader>,
 }
 

@@ -27,7 +27,8 @@ pub enum JoinStep {
 /// What keeps a member from serving until another member, or the operator, does something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This server is new, and its vote does not count while a voter is missing (`newcomer-waits`).
+    /// This server has a new data directory. Its vote does not count while a voter is missing,
+    /// because that voter may have newer writes (`newcomer-waits`).
     Newcomer,
     /// This server has lost transactions, and has no vote (`gap-has-no-vote`).
     Gap,
@@ -53,16 +54,18 @@ pub enum Obstacle {
         /// The epoch that was promised here.
         promised: i64,
     },
-    /// This server was restored, and another member was not (`restored-votes-lowest`).
+    /// This server was restored from a backup, but another member was not, and may have committed
+    /// writes that the backup lacks (`restored-votes-lowest`).
     Restored {
-        /// The last zxid here.
+        /// The zxid to which this server was restored.
         last: Zxid,
-        /// The other member.
+        /// The member that was not restored.
         unrestored: Sid,
     },
     /// The given server was elected, and its quorum port does not answer.
     Unreachable(Sid),
-    /// This leader has closed several links in a row without an answer.
+    /// The given leader has closed several quorum connections from this server in a row, without an
+    /// answer.
     RejectedByLeader(Sid),
     /// A later configuration has this server at another address (`config-lists-own-address`).
     OtherAddress {
@@ -78,7 +81,8 @@ impl Obstacle {
     #[must_use]
     pub fn member(self) -> Option<Sid> {
         match self {
-            // A restored server also waits for a member that has stopped.
+            // `Restored` names a member too, but that obstacle remains when the member stops, since
+            // its unrestored data still exists. So the member is not returned.
             Self::Newcomer | Self::Gap | Self::Restored { .. } => None,
             Self::VoteUncounted(sid)
             | Self::LeaderLacksCommits { leader: sid, .. }

@@ -107,6 +107,8 @@ impl Grants {
             reported_ms: (via != to).then_some(0),
             ..Holder::default()
         });
+        // The learner has a new connection. Keep the record of the old one, whose lease must still
+        // run out, and count the reports of the new one from the beginning.
         if holder.since_ms != since_ms {
             if self.previous_connections.len() >= MAX_HOLDERS {
                 self.previous_connections.pop_front();
@@ -153,6 +155,7 @@ impl Grants {
         self.holders.get(&sid).map_or(0, |holder| holder.granted_ms)
     }
 
+    /// Returns the latest time at which a learner is known to have followed this leader.
     pub(super) fn confirmed_ms(&self, sid: Sid) -> u64 {
         self.holders.get(&sid).map_or(0, |holder| holder.confirmed_ms).max(self.elected_ms)
     }

@@ -44,7 +44,8 @@ pub(crate) struct LeaseState {
     readers: Vec<Arc<Lease>>,
     /// When the next heartbeats are due.
     next_ms: u64,
-    /// The last round trip between the leader and a voter, or this learner.
+    /// The last measured round trip of a renewal. A learner measures its own, and a leader stores
+    /// the one that a voter has reported last.
     round_trip_ms: u64,
     /// A learner that has no lease support is connected to this member.
     has_unleased_learner: bool,
@@ -52,7 +53,7 @@ pub(crate) struct LeaseState {
     unleased_ms: Option<u64>,
     /// This server has no contact with a leader.
     is_leaderless: bool,
-    /// The voters are probed with every heartbeat until then.
+    /// Until this time, the voters are probed with every heartbeat.
     probes_until_ms: u64,
     pub probes: VoterProbes,
     /// When each voter was last heard, by its answer to a probe or by its vote.
@@ -264,6 +265,7 @@ impl LeaseState {
     /// Enables or disables the lease. A newly enabled lease starts now; until then the server
     /// needed none, like ZooKeeper.
     pub(crate) fn set_enabled(&mut self, now_ms: u64, is_limited: bool) {
+        // Act only on a change: a lease is wanted and there is none, or the other way round.
         if is_limited == (self.base_ms == UNLIMITED) {
             self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
         }
@@ -307,6 +309,8 @@ impl LeaseState {
         }
     }
 
+    /// Replaces the base, and tells the threads that serve clients how old the previous base had
+    /// become.
     fn set_base(&mut self, now_ms: u64, base_ms: u64) {
         let age_ms = now_ms.saturating_sub(std::mem::replace(&mut self.base_ms, base_ms));
         for lease in &self.readers {
@@ -424,6 +428,7 @@ impl LeaseState {
             (LeaseMessageKind::ProbeReply { is_leaderless }, _) => {
                 self.record_reachable(now_ms, from, is_leaderless);
                 if is_voter {
+                    // The epoch field of a reply echoes the time at which the probe was sent.
                     self.probes.record_reply(now_ms, from, epoch.cast_unsigned());
                 }
                 return None;
@@ -441,6 +446,7 @@ impl LeaseState {
         Some(LeaseMessage { from: self.me, to: from, epoch, body: answer })
     }
 
+    /// Builds a message to the leader; `None` unless this server holds a lease.
     fn to_leader(&self, body: impl FnOnce(&HeldLease) -> LeaseMessageKind) -> Option<LeaseMessage> {
         let LeaseRole::HeldLease(holding) = &self.role else { return None };
         Some(LeaseMessage {
@@ -520,7 +526,8 @@ impl LeaseState {
         self.refused_ms.contains_key(&sid)
     }
 
-    /// Returns whether every quorum has a voter that refuses connections.
+    /// Returns whether so many voters have recently refused connections that the others are no
+    /// quorum.
     pub(crate) fn is_quorum_refused(&self, now_ms: u64) -> bool {
         let may_answer =
             |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSAL_TTL_MS);

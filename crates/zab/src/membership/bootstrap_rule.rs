@@ -6,8 +6,12 @@
 //!
 //! Nor can they tell a first start from a scale-up, however long they wait. An existing ensemble
 //! would consist of the first few listed servers, so the absent servers must not be a majority of
-//! any prefix of the list. That always requires the first server. From five servers on it requires
-//! more, because the first server may have lost its volume.
+//! any shorter prefix of the list. The first server alone is such a prefix, so it must always be
+//! present.
+//!
+//! With five or more servers, a quorum that includes the first server is not always enough. For
+//! example, 1, 4 and 5 may not found an ensemble: 2 and 3 could be the majority of an existing
+//! ensemble of three, in which server 1 has lost its volume.
 
 use crate::config::options::PeerOptions;
 use crate::config::quorum::Sid;
@@ -40,6 +44,8 @@ impl BootstrapRule {
             return self.listed.iter().all(|sid| is_present(*sid));
         }
 
+        // An absent server may be running in an existing ensemble, unless it is known to be
+        // stopped. The first `size` servers could be such an ensemble if most of them are unknown.
         let is_unknown = |sid: &&Sid| !is_present(**sid) && !self.stopped.contains(sid);
         let could_be_an_ensemble =
             |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
@@ -61,6 +67,7 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
+    /// Starts the timeout. Returns `None` without `oxkeeper.autoReconfig`, or if the timeout is 0.
     pub(crate) fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
         let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
         (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {

@@ -10,6 +10,7 @@ use crate::timers::SPLIT_BRAIN_INTERVAL_MS;
 pub(super) struct SplitBrainCheck {
     /// When the next poll is due.
     next_ms: u64,
+    /// The server with another leader that the last poll has found.
     finding: Option<Wait>,
 }
 
@@ -18,6 +19,8 @@ impl SplitBrainCheck {
         self.finding.clone()
     }
 
+    /// Evaluates the answers to the last poll, or requests the next poll if it is due. Only a
+    /// leader with absent voters checks anything.
     pub(super) fn step(
         &mut self,
         now_ms: u64,

@@ -106,8 +106,10 @@ impl Answers {
 
     /// Returns the serving voters that cannot connect to this server.
     ///
-    /// A voter with a higher id opens the election connection, so with a stale address it cannot
-    /// even answer. The leader's list of followers distinguishes it from one that is down.
+    /// Of two servers, the one with the higher id opens the election connection. If such a voter
+    /// has a stale address for this server, there is no connection, and so no answer to the poll. A
+    /// voter without a connection therefore counts if it is the leader or one of the leader's
+    /// followers, which shows that it is not simply down.
     pub(super) fn unable_to_reach(&self, me: Sid, view: &View) -> BTreeSet<Sid> {
         let leader_status = view.leader.and_then(|leader| self.status(leader));
         let followers = leader_status.map_or(&view.followers, |status| &status.followers);

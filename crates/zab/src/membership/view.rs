@@ -18,7 +18,7 @@ pub struct View {
     pub(crate) config: Config,
     /// A configuration that is proposed and not committed.
     pub(crate) proposed: Option<Config>,
-    /// The servers without which this one founds no ensemble.
+    /// The servers that this new server waits for before it may found an ensemble.
     pub(crate) bootstrap_wait: Option<Wait>,
     pub(crate) is_transferring: bool,
     /// On a leader, the followers that are in sync.

@@ -99,8 +99,9 @@ impl Peer {
             {
                 true
             }
-            // A leader announces its epoch once a quorum has connected. So either this server
-            // could not connect, or a voter that the quorum needs.
+            // No LEADERINFO has arrived, which a leader sends once a quorum has connected. So
+            // either this server could not connect to the leader, or a voter that the quorum needs
+            // could not.
             State::Following(following) if !following.is_admitted() => {
                 now_ms >= following.began_ms() + MIN_ATTEMPT_MS
             }

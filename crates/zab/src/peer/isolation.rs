@@ -65,6 +65,9 @@ impl Peer {
             | ElectionCause::LeadershipTransfer
             | ElectionCause::Other => None,
         };
+        // `noticed_ms` is when an observer without a lease gives up on the old leader at the
+        // latest. Apart from that, the lease deadlines of a short timeout end later than the
+        // timeout itself, so the timer starts later by that difference.
         let noticed_ms = unleased_ms.map_or(0, |at_ms| at_ms + self.sync_limit_ms());
         noticed_ms.max(now_ms + lease::expiry_ms(timeout_ms) - timeout_ms)
     }

@@ -35,9 +35,9 @@ impl Peer {
         matches!(self.state, State::Looking)
     }
 
-    /// When a leader was last confirmed before the last role ended, milliseconds: by its last
-    /// message to this learner, or for a leader by a quorum's answers to its PINGs. No other leader
-    /// had a quorum before.
+    /// The last time at which the leader of the previous role was known to be the leader,
+    /// milliseconds. For a learner that is the leader's last message. For a leader it is the last
+    /// PING that a quorum has answered. No other leader had a quorum before that time.
     pub fn confirmed_ms(&self) -> u64 {
         self.isolation.confirmed_ms()
     }
@@ -71,8 +71,8 @@ impl Peer {
             || (is_oxkeeper && i64::from(zxid.epoch()) == self.shared.epochs.accepted())
     }
 
-    /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
-    /// master between them all know, in the present or last role. They cannot change within a role.
+    /// The ClickHouse Keeper write operations that this member, its leader and any observer master
+    /// between them all support, in the current or last role. The set cannot change within a role.
     pub fn keeper_features(&self) -> Features {
         self.shared.keeper_features
     }

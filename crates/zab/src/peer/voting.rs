@@ -20,6 +20,7 @@ impl Peer {
     /// Begins an election.
     pub(super) fn start_election(&mut self, now_ms: u64) {
         let Some(election) = &mut self.election else { return };
+        // A server that is shutting down after a leadership transfer pauses forever.
         if self.is_retired {
             self.state = State::Pausing { until_ms: u64::MAX };
             return;
@@ -56,6 +57,7 @@ impl Peer {
 
     /// Handles an input for the election, which gets votes and connection changes in every role.
     pub(super) fn handle_for_election(&mut self, now_ms: u64, input: Input) {
+        // A new election connection suggests that a failing learner was restarted.
         if let Input::ElectionLink { peer, is_up: true } = input {
             self.shared.failing_learners.record_reconnect(peer);
         }

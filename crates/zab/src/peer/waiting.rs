@@ -46,7 +46,9 @@ impl Peer {
         }
     }
 
-    /// Reports the unrestored member for which a restored server waits, when that changes.
+    /// A server that was restored from a backup does not finish an election while it knows of an
+    /// unrestored member with older data (`restored-votes-lowest`). This logs that obstacle when it
+    /// appears or changes, and clears it when it is gone.
     pub(super) fn report_restore(&mut self) {
         let election = if self.is_looking() { self.election.as_ref() } else { None };
         match election.and_then(|election| election.exclusions.restore_obstacle()) {
@@ -75,8 +77,9 @@ impl Peer {
         }
     }
 
-    /// The members that have asked for a leader since this server's last election began, and have
-    /// not caught up with it. They tell a leader which of the missing members run.
+    /// The members that have sent a LOOKING notification since this server's last election began,
+    /// and have not synchronised with this server since. A leader can thus tell which of its
+    /// missing members are running.
     pub fn joining_servers(&self) -> &BTreeMap<Sid, JoiningServer> {
         &self.shared.diagnostics.joining_servers
     }

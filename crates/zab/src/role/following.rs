@@ -33,15 +33,20 @@ use log::warn;
 use oxkeeper_proto::{EpochStarts, Milestone, SessionId, Zxid};
 use progress::ProgressReports;
 
+/// How far a learner is in joining its upstream. Each `step` is the number of the disk barrier that
+/// the stage waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Connecting, or pausing between two attempts.
+    /// Connecting, or pausing between two attempts. `attempts` counts the attempts so far, and
+    /// `retry_ms` is the time at which a pause ends.
     Connecting { attempts: u32, retry_ms: u64 },
     /// FOLLOWERINFO or OBSERVERINFO is sent.
     Registering,
     /// The promise of the epoch is being written to disk.
     Accepting { step: u64 },
-    /// A new server waits for votes of the voters that it has not heard yet (`newcomer-waits`).
+    /// A server with a new data directory delays its ACKEPOCH, at most until the time `until_ms`,
+    /// to hear the remaining voters (`newcomer-waits`). `had_newer_voter` says whether a voter with
+    /// a later history than the leader's was already known when the wait began.
     AwaitingVoters { until_ms: u64, had_newer_voter: bool },
     /// Waiting for DIFF, TRUNC or SNAP.
     AwaitingSync,
@@ -94,7 +99,8 @@ pub(crate) struct Following {
     was_upstream_member: bool,
     /// The upstream is an established leader, which needs no promise.
     is_upstream_established: bool,
-    /// The upstream continues this server's history, and does not replace it.
+    /// Whether the catch-up builds on this server's history (DIFF or TRUNC), instead of replacing
+    /// it.
     is_continued: bool,
     /// Whether a snapshot is required: the history differs from the leader's, or the log does not
     /// reach back to the truncation point.
@@ -107,10 +113,11 @@ pub(crate) struct Following {
     epoch_starts: EpochStarts,
     /// The last zxid that this learner has reported in ACKEPOCH.
     reported: Zxid,
-    /// The last transaction that is known to be in both histories. Set only while this learner has
-    /// not told the upstream of its uncommitted tail (`may_hide_tail`).
+    /// The last transaction that is known to be in both this history and the upstream's. It is set
+    /// only while this learner hides its uncommitted transactions from a ZooKeeper leader, in order
+    /// to get a DIFF instead of a snapshot (see `may_hide_tail`).
     common: Option<Zxid>,
-    /// The last transaction that the upstream has committed; at most the last one here.
+    /// The last transaction that the upstream has committed and this learner has received.
     committed: Zxid,
     /// Every proposal up to here is acknowledged, or needs no acknowledgement.
     acknowledged: Zxid,
@@ -191,7 +198,7 @@ impl Following {
         self.upstream.port == LearnerPort::Observers
     }
 
-    /// Whether the upstream is an Oxkeeper server of this release at least.
+    /// Whether the upstream has identified itself as an Oxkeeper server in LEADERINFO.
     pub(crate) fn is_upstream_oxkeeper(&self) -> bool {
         self.is_upstream_oxkeeper
     }

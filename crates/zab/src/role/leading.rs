@@ -59,12 +59,14 @@ pub(crate) struct Leading {
     initial: Zxid,
     last_proposed: Zxid,
     learners: Learners,
-    /// The first link of each learner in this term.
+    /// The first link on which each learner has connected in this term. A learner's sessions are
+    /// owned by that link, so they keep their owner when the learner reconnects.
     first_links: BTreeMap<Sid, LinkId>,
     /// When the role ends unless the next phase is reached, milliseconds.
     deadline_ms: u64,
     /// When the next PINGs are due, milliseconds.
     ping_ms: u64,
+    /// The number of regular PING rounds in this term.
     ping_rounds: u64,
     heartbeats: LeaseTimer,
     transfer: Option<Box<LeadershipTransfer>>,
@@ -75,7 +77,8 @@ pub(crate) struct Leading {
     is_deposed: bool,
     /// The next leader, if this one has named it. It remains valid whatever ends this role.
     next_leader: NextLeader,
-    /// The oracle has let this leader continue without the other of two voters.
+    /// Whether ZooKeeper's quorum oracle (`oraclePath`) has allowed this leader to continue alone,
+    /// in an ensemble of two voters.
     is_granted: bool,
     /// When the server was elected, milliseconds.
     elected_ms: u64,
@@ -170,7 +173,8 @@ impl Leading {
         self.is_standalone && self.transfer.is_none()
     }
 
-    /// Returns whether nothing but commits can follow when the log of this server is durable.
+    /// Returns whether an fsync of the log can cause no other output than commits. That holds on a
+    /// standalone server without pending syncs.
     #[inline]
     pub(crate) fn can_commit_directly(&self) -> bool {
         self.is_running_standalone() && self.syncs.is_empty()
@@ -286,7 +290,9 @@ impl Leading {
             _ if self.transfer.as_ref().is_some_and(|it| it.owns(&input)) => {
                 self.handle_own_probe(shared, &input)
             }
-            // A cancelled probe may have connected just before.
+            // A standalone server accepts no learners. An outgoing link can only belong to a
+            // cancelled check for a leadership transfer, which has connected just before the
+            // cancellation.
             Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::OUTGOING_BIT != 0 => {
                 shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
             }

@@ -199,14 +199,17 @@ impl Learner {
         }
     }
 
-    /// Whether a healthy link yields a progress report within a round trip of the first proposal.
-    /// That needs a catch-up that waits for no disk here, and a learner on 0.4.0 or later.
+    /// Whether this learner, on a healthy link, reports progress within a round trip after its
+    /// catch-up begins. That requires a catch-up from memory, which does not wait for this server's
+    /// disk, and a learner on 0.4.0 or later. Support for cumulative commits identifies that
+    /// release.
     pub(crate) fn reports_promptly(&self) -> bool {
         self.source == Source::Memory && self.supports_cumulative_commits
     }
 
-    /// When its link is closed unless something arrives. A learner that waits for its leader may be
-    /// silent.
+    /// Returns the time at which the learner's link is closed unless something arrives on it.
+    /// Returns `None` in the stages in which the learner waits for this server, and so has nothing
+    /// to send.
     fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
         let limit = match self.stage {
             Stage::Registered | Stage::Promised | Stage::CaughtUp => return None,
@@ -217,8 +220,8 @@ impl Learner {
     }
 }
 
-/// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and
-/// the newest.
+/// Tracks since when a follower has owed an ACK. Only two unacknowledged proposals are timed, the
+/// oldest and the newest, so the memory needed is constant.
 #[derive(Default)]
 pub(crate) struct AckTimer {
     /// The zxid of the oldest timed proposal, and when it was sent, milliseconds.
@@ -306,8 +309,8 @@ impl Learners {
         self.list.iter().map(|learner| learner.link)
     }
 
-    /// Describes the learners that have identified themselves; from this stage on they count as
-    /// caught up.
+    /// Describes the learners that have identified themselves. A learner is reported as
+    /// synchronised if it has reached the stage `caught_up`.
     pub(crate) fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
         self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
             LearnerView {
@@ -417,8 +420,9 @@ impl Learners {
             return Ok(Sid(-self.anonymous_count));
         };
 
-        // `one-connection-per-sid`. PINGs go out twice in a tick, so a learner that has lost its
-        // link gets in again when the old link has been silent for a tick.
+        // `one-connection-per-sid`: refuse a learner whose id is in use on a live link. A live
+        // learner answers two PINGs per tick, so a link that has been silent for a tick counts as
+        // dead, and its learner may connect again.
         let is_live_duplicate = |learner: &Learner| {
             learner.sid == sid
                 && learner.stage == Stage::Serving

@@ -58,7 +58,8 @@ impl ObserverMasterSelector {
         self.failed = 0;
     }
 
-    /// Returns whether every master has failed, once or several times.
+    /// Returns whether the attempts so far make up whole passes over the observer masters, which
+    /// are all voters except the leader. That is also true before the first attempt.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.failed.is_multiple_of(self.order.len().saturating_sub(1).max(1))
     }

@@ -24,7 +24,8 @@ pub(crate) enum Probe {
     /// From the leader: connect to this candidate, or open the port if you are the candidate. From
     /// a follower: that has succeeded.
     Port(Sid),
-    /// From an observer master: it can take over, but listens on only one port at a time.
+    /// From an observer master: it can take over, but cannot be tested. A server listens for
+    /// learners on only one port at a time, and this one is using `observerMasterPort`.
     Unchecked,
     /// From the leader: the transfer is cancelled. From a follower: it is no longer a candidate.
     Cancel,

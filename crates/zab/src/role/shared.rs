@@ -53,8 +53,7 @@ pub(crate) struct Shared {
     before_truncation: Option<(u64, History)>,
     /// Whether the history is complete, which decides whether this server's vote and promise count.
     pub standing: Standing,
-    /// The operator has confirmed that the promise of a new server counts although a voter is
-    /// missing.
+    /// See [`DurableState::is_allowed_by_operator`].
     pub is_allowed_by_operator: bool,
     /// Set while the bootstrap timeout is running.
     pub bootstrap: Option<Bootstrap>,
@@ -64,7 +63,8 @@ pub(crate) struct Shared {
     pub has_diverged: bool,
     /// See [`crate::Peer::prefer_diff`].
     pub wants_diff: bool,
-    /// The epoch whose leader was left in order to get a snapshot.
+    /// The last epoch in which this server has left its leader to get a snapshot after a digest
+    /// mismatch. It does so only once per epoch.
     pub snapshot_request_epoch: Option<i64>,
     /// See [`crate::Peer::keeper_features`].
     pub keeper_features: Features,
@@ -153,8 +153,10 @@ impl Shared {
         self.options.silence_ms > 0 && self.me() != ANONYMOUS_SID
     }
 
-    /// Returns the silence after which another server is suspected. A round trip is added, since
-    /// TCP needs that much longer to repeat a lost heartbeat.
+    /// Returns for how long another server may be silent before it is suspected:
+    /// `oxkeeper.leaderSilenceMs` plus a round trip, which TCP needs to retransmit a lost
+    /// heartbeat. The round trip can at most double the configured value, and the result never
+    /// exceeds `syncLimit`.
     pub(crate) fn heartbeat_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
         let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
@@ -166,8 +168,9 @@ impl Shared {
         self.ticks_ms(stalled_link_ticks(self.options.sync_limit))
     }
 
-    /// Returns the network time of a connection to the most distant voter, with TLS and SASL.
-    /// Timeouts that include such a connection add this, which is negligible on a LAN.
+    /// Returns how long the round trips take that open a connection with TLS and SASL to the most
+    /// distant voter. Timeouts that cover opening a connection add this duration, which is
+    /// negligible on a LAN.
     pub(crate) fn handshake_ms(&self, now_ms: u64) -> u64 {
         HANDSHAKE_ROUND_TRIPS * self.leases.lock().probes.max_round_trip_ms(now_ms)
     }
@@ -268,6 +271,7 @@ impl Shared {
 
     /// Records that everything before a barrier is durable.
     pub(crate) fn handle_barrier_done(&mut self, step: u64) {
+        // A barrier after the truncation is done, so the disk can no longer refuse the truncation.
         self.before_truncation.take_if(|(before, _)| step > *before);
         self.epochs.handle_barrier_done(step);
     }

@@ -9,7 +9,8 @@ use crate::wire::packet::{Packet, PacketKind};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_proto::Zxid;
 
-/// Occupies the state field of a notification.
+/// The first bytes of a heartbeat. A server without lease support reads them as the state field of
+/// a notification, finds an unknown state, and ignores the message.
 const MAGIC: &[u8; 4] = b"beat";
 /// Occupies the version field of a notification. Version 0 carries no configuration.
 const VERSION: i32 = 0;

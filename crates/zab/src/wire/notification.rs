@@ -30,7 +30,8 @@ const OLDEST_BYTES: usize = 28;
 const NO_CONFIG_BYTES: usize = 40;
 /// The notification of ZooKeeper 3.4.0 to 3.4.5, which ends before the version field.
 const UNVERSIONED_BYTES: usize = 36;
-/// Stands for the version of such a notification.
+/// The value of `Notification::version` for a notification without a version field, from ZooKeeper
+/// 3.4.0 to 3.4.5.
 pub(crate) const UNVERSIONED: i32 = -1;
 /// Precedes [`Notification::elected_epoch`] after the configuration, where ZooKeeper ignores it.
 const ELECTED_EPOCH_MAGIC: &[u8] = b"elected";
@@ -202,6 +203,7 @@ impl InitialMessage {
         };
         let text = addresses.iter().map(HostPort::to_string).collect::<Vec<_>>().join("|");
 
+        // The version, the server id and the length of the text take 20 bytes.
         let mut message = Vec::with_capacity(20 + text.len());
         message.put_i64(if is_multi_address { VERSION_2 } else { VERSION_1 });
         message.put_i64(self.sid.0);
@@ -254,6 +256,7 @@ impl InitialMessage {
                 addresses.push(address);
             }
         }
+        // The version, the server id and the length of the text take 20 bytes.
         Ok(Some((Self { sid: Sid(sid), addresses }, 20 + length)))
     }
 }

@@ -185,6 +185,8 @@ fn find_end(bytes: &[u8], max_length: usize) -> Result<Option<usize>, PacketErro
     let int_at = |at: usize| {
         bytes.get(at..at + 4).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")))
     };
+    // Returns the offset after the length-prefixed field at `at`, or `None` if its length has not
+    // arrived. Length -1 stands for null.
     let length_at = |at: usize| match int_at(at) {
         None => Ok(None),
         Some(-1) => Ok(Some(at + 4)),
@@ -279,8 +281,9 @@ pub struct LeaderInfo {
     pub is_established: bool,
     /// Whether the leader's history holds that of the learner.
     pub answer: HistoryMatch,
-    /// The writes of the ClickHouse Keeper extensions that the learner may send on this link. Their
-    /// byte is left out if there are none, and Oxkeeper 0.1.0 ignores it.
+    /// The ClickHouse Keeper write operations that the learner may forward on this link. They are
+    /// encoded in one last byte, which is omitted if there are none. Oxkeeper 0.1.0 ignores that
+    /// byte.
     pub keeper_features: Features,
 }
 
@@ -318,16 +321,17 @@ impl LeaderInfo {
 /// UPTODATE (to learners that support leases). ZooKeeper neither sends nor reads data there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderFlags {
-    /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
-    /// on Oxkeeper 0.1.0, which grant no leases, say that.
+    /// Whether the leader sends frequent PINGs, and its followers elect another leader soon after
+    /// those stop. Only leaders on Oxkeeper 0.1.0, which grant no leases, set this flag.
     pub has_frequent_pings: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,
     /// All voters understand a leadership transfer.
     pub supports_transfer: bool,
-    /// The answer is to name the sessions that were heard from, as it does to a PING without data.
+    /// Whether the learner's reply must list its active sessions. A PING without data, as ZooKeeper
+    /// sends it, always asks for that list.
     pub asks_for_sessions: bool,
-    /// The leader cannot commit. Learners only report it.
+    /// Whether the leader cannot commit. Learners use this only for their health checks.
     pub is_stalled: bool,
     /// The leader has transferred leadership to this follower.
     pub successor: Option<Sid>,
@@ -404,6 +408,7 @@ const MILESTONE_BYTES: usize = 16;
 const NO_MILESTONE: Milestone = Milestone { zxid: Zxid(-1), mark: Mark::UNKNOWN };
 
 impl HistorySummary {
+    /// The encoded size: one byte for `was_member`, eight for `current`, and three milestones.
     const BYTES: usize = 9 + 3 * MILESTONE_BYTES;
 
     fn decode(data: &[u8]) -> Option<Self> {
@@ -449,6 +454,8 @@ impl LearnerInfo {
         let long = |at: usize| {
             data.get(at..at + 8).map(|b| i64::from_be_bytes(b.try_into().expect("eight bytes")))
         };
+        // The server id takes bytes 0 to 7, the protocol version 8 to 11, and the configuration
+        // version 12 to 19. Oxkeeper's extension follows.
         let version =
             data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
         let added = data.get(20..).and_then(|rest| rest.strip_prefix(EXTENSION_MAGIC));
@@ -493,6 +500,7 @@ impl LearnerInfo {
 /// incomplete last entry is left out.
 pub fn decode_touched(data: Option<&Bytes>) -> Vec<(SessionId, i32)> {
     let mut data = data.cloned().unwrap_or_default();
+    // An entry has 12 bytes: eight for the session id, and four for the timeout.
     let mut sessions = Vec::with_capacity(data.len() / 12);
     while data.len() >= 12 {
         sessions.push((SessionId(data.get_i64()), data.get_i32()));

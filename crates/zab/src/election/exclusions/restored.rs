@@ -32,6 +32,8 @@ impl RestoreGuard {
     /// Returns whether a vote is for an unrestored server whose history ends before this one's.
     pub(super) fn conflicts_with(&self, vote: &Vote) -> bool {
         // A server that leads or follows repeats the zxid of its election, which is outdated.
+        // `i64::MAX` takes its place, so that only the epochs are compared. Zxid -1 marks a server
+        // that has lost transactions, whose vote is ignored.
         let zxid = if vote.state == PeerState::Looking { vote.zxid } else { i64::MAX };
         vote.peer_epoch > RESTORED_EPOCH
             && vote.zxid != -1

@@ -22,6 +22,7 @@ pub(super) struct UnreachableLeaders {
 }
 
 impl UnreachableLeaders {
+    /// Records that the quorum port of an elected leader could not be reached.
     pub(super) fn add(&mut self, now_ms: u64, leader: Sid) {
         if !mutant!(UnreachableReelected) {
             self.failed_ms.insert(leader, now_ms);
@@ -47,7 +48,8 @@ impl UnreachableLeaders {
         self.elapsed_ms = 0;
     }
 
-    /// When [`Self::advance`] makes more servers eligible.
+    /// Returns the next time at which votes for an avoided server count again, and
+    /// [`Self::advance`] should be called; `u64::MAX` if there is none.
     pub(super) fn next_timer_ms(&self) -> u64 {
         if self.failed_ms.is_empty() {
             return u64::MAX;

@@ -11,7 +11,8 @@ use std::collections::VecDeque;
 
 /// The memory of a queued transaction, without its payload.
 const TXN_OVERHEAD_BYTES: usize = 128;
-/// A batch is this fraction of the commit cache, through which it passes.
+/// A batch is full when it exceeds the size of the commit cache (`cache_bytes`) divided by this
+/// number. The transactions of an applied batch move into that cache.
 const BATCHES_PER_CACHE: usize = 4;
 
 /// The transactions that the upstream has committed, and the tree does not have yet.

@@ -177,6 +177,8 @@ impl Following {
             member.and_then(|member| member.addresses.first()).map(|address| address.quorum())
         };
 
+        // If the upstream has named no leader, the leader counts as changed unless it is a voter
+        // with the same quorum address in the old and the new configuration.
         let before = address(&shared.config);
         let has_changed = shared.activate(config);
         let has_other_leader = match designated {
@@ -271,6 +273,7 @@ impl Following {
         );
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
+        // `step` is the number of proposals that one ACK may cover.
         let step = if self.is_upstream_oxkeeper { MAX_CUMULATIVE_TXNS } else { 1 };
         while zxid <= durable {
             zxid = durable.min(Zxid(zxid.0.saturating_add(i64::from(step - 1))));
@@ -281,9 +284,12 @@ impl Following {
     }
 
     /// Requests a snapshot after a digest mismatch, at most once per leader: if digests still
-    /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
-    /// digests, even consecutively, but each is off by a different amount. With them,
-    /// [`MISMATCH_THRESHOLD`] equal differences in a row are required.
+    /// differ afterwards, the leader's digests are wrong. `by` is the difference between the two
+    /// digests.
+    ///
+    /// ZooKeeper leaders occasionally send wrong digests, even consecutively, but each is off by a
+    /// different amount. Under such a leader, [`MISMATCH_THRESHOLD`] equal differences in a row are
+    /// therefore required.
     pub(super) fn handle_digest_mismatch(
         &mut self,
         shared: &mut Shared,

@@ -134,13 +134,15 @@ impl Following {
         Ok(())
     }
 
-    /// Whether this learner refuses a history that ends before its commits. An observer does so
-    /// only directly under an Oxkeeper leader: an observer master may lag behind the previous one.
+    /// Whether this learner refuses an upstream whose history lacks transactions committed here. A
+    /// follower always does. An observer does so only directly under an Oxkeeper leader, since its
+    /// observer master may merely lag behind the master that it used before.
     fn guards_commits(&self) -> bool {
         !self.is_observer || (self.is_upstream_oxkeeper && self.upstream.sid == self.leader)
     }
 
-    /// Connects again and asks for a snapshot. The promise has counted already.
+    /// Connects again and asks for a snapshot. The epoch was promised on the first connection, so
+    /// the new ACKEPOCH need not count and may name zxid 0, which makes the leader send a snapshot.
     pub(super) fn request_snapshot(&mut self, now_ms: u64, shared: &mut Shared) {
         self.wants_snapshot = true;
         self.connect_again(now_ms, shared);
@@ -275,6 +277,7 @@ impl Following {
         let is_established = self.is_upstream_established
             || self.uses_observer_master()
             || self.committed > epoch_zxid(self.epoch);
+        // A server that has kept its clients applies nothing before UPTODATE.
         let keeps_clients = shared.wants_diff;
         if is_established && !keeps_clients && !self.is_serving() {
             self.batches.extend(shared, self.committed);
@@ -349,6 +352,7 @@ impl Following {
 
         // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;
+        // Only a replaced history repairs a diverged tree.
         shared.has_diverged &= self.is_continued;
 
         self.acknowledge_one(shared, epoch_zxid(self.epoch));

@@ -30,6 +30,7 @@ impl Following {
         }
         drop(leases);
 
+        // Request the first grant at once, without waiting for the next tick.
         if !was_leased {
             self.renew_lease(now_ms, shared);
         }

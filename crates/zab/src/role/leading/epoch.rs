@@ -36,6 +36,7 @@ impl Leading {
         if !self.learners.register(now_ms, shared, index, packet) {
             return Ok(());
         }
+        // The oracle's permission to lead alone ends when a follower connects.
         self.is_granted &= self.learners[index].is_observer;
 
         let learner = &mut self.learners[index];
@@ -170,6 +171,8 @@ impl Leading {
         learner.last = packet.zxid;
         learner.wants_diff = wants_diff(packet);
         learner.stage = Stage::Promised;
+        // A ZooKeeper learner sends no summary, but its current epoch shows that it has been a
+        // member.
         learner.was_member |= learner.summary.is_none() && current > 0;
 
         if self.phase != Phase::Promises {
@@ -198,6 +201,7 @@ impl Leading {
                 );
                 return Ok(());
             }
+            // As in Java, an ACKEPOCH with zxid -1 does not count either.
             self.learners[index].has_promised = packet.zxid != Zxid(-1);
         }
 
@@ -214,7 +218,8 @@ impl Leading {
         }
     }
 
-    /// Returns whose vote does not count, if this leader has waited for promises for a tick.
+    /// If this leader has waited a tick for a quorum to accept its epoch, returns an obstacle that
+    /// names the new server whose vote does not count: this leader or one of its voters.
     pub(crate) fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let asked_ms = self.deadline_ms.saturating_sub(shared.ticks_ms(shared.options.init_limit));
         if self.phase != Phase::Promises || now_ms < asked_ms + shared.options.tick_ms {

@@ -46,6 +46,8 @@ pub(super) struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
+    /// Returns whether an input concerns a test connection that this leader has opened to a
+    /// candidate.
     pub(super) fn owns(&self, input: &Input) -> bool {
         self.reachability.prober.owns(input)
     }
@@ -81,6 +83,8 @@ impl Leading {
         departure: AfterTransfer,
         to: Option<Sid>,
     ) {
+        // A repeated request changes nothing, and neither does any request while this leader is
+        // already resigning or stopping. Any other request replaces the current transfer.
         let is_under_way = self.transfer.as_ref().is_some_and(|transfer| {
             transfer.departure != AfterTransfer::Follow
                 || (transfer.departure, transfer.to) == (departure, to)
@@ -209,6 +213,8 @@ impl Leading {
 
         let round_trip_ms = shared.leases.lock().probes.max_round_trip_ms(now_ms);
         let must_leave = transfer.departure != AfterTransfer::Follow;
+        // Stop probing and begin to drain once a successor is eligible. A leader that must step
+        // down also drains if no successor can be found.
         let is_hopeless =
             now_ms >= transfer.deadline_ms || !self.may_have_successor(shared, transfer.departure);
         if transfer.step == Step::Probing && (!eligible.is_empty() || (must_leave && is_hopeless)) {
@@ -226,6 +232,7 @@ impl Leading {
                 .filter(|learner| learner.has_acked_through(last))
                 .map(|learner| learner.sid)
                 .max();
+            // Keep waiting while an eligible follower may still acknowledge the last commit.
             let Some(successor) = successor else {
                 return !eligible.is_empty() && now_ms < transfer.deadline_ms;
             };
@@ -245,6 +252,8 @@ impl Leading {
             && self.may_have_successor(shared, AfterTransfer::Follow)
     }
 
+    /// Returns the followers that could lead next: voters with weight that support a transfer. With
+    /// `to`, only that server is considered.
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
         let can_lead = move |learner: &&Learner| {
             supports_transfer(learner)

@@ -35,6 +35,7 @@ impl Leading {
         self.heartbeats.leased_since_ms.is_some()
     }
 
+    /// Returns whether `predicate` holds for every voter that has connected and identified itself.
     fn all_voters(&self, shared: &Shared, predicate: impl Fn(&Learner) -> bool) -> bool {
         self.learners
             .iter()
@@ -175,9 +176,11 @@ impl Leading {
         };
         shared.send(self.learners[index].link, answer.to_packet());
 
-        // A report is dated by the learner's last grant, so one before the first grant covers no
-        // time. Ask again now: a learner that has rejoined is about to resubmit its writes, and a
-        // large one would hold up its next report, and with it the expiry of its sessions.
+        // A session report is complete only up to the time of the learner's last grant, so a report
+        // before the first grant proves nothing, and no session can expire yet. Ask for another
+        // report now. A learner that has rejoined is about to resubmit its writes, and a large
+        // write would delay the next regular report. An `echo_ms` of 0 means that the learner has
+        // had no grant.
         let is_first_grant = matches!(heartbeat.body, LeaseMessageKind::Renew { echo_ms: 0, .. });
         if is_first_grant && heartbeat.from == self.learners[index].sid {
             let step = self.next_ping(now_ms, shared, index, true);

@@ -58,6 +58,8 @@ impl Leading {
 
         let history = &shared.history;
         self.stalls.commit.observe(history.first_outstanding());
+        // A log is observed only while it has work: unsynced writes here, or unacknowledged
+        // proposals on a learner. `None` means that it is idle, which is no stall.
         let own_position = Some(history.durable()).filter(|zxid| *zxid < history.last_logged());
         self.stalls.own_log.observe(own_position);
         for learner in self.learners.iter_mut() {

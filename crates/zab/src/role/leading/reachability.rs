@@ -39,6 +39,8 @@ impl ReachabilityCheck {
         self.next_ms = now_ms + TRANSFER_PROBE_INTERVAL_MS;
 
         for &candidate in candidates {
+            // A candidate is first asked to open its quorum port. Only after it has confirmed that
+            // are the other voters asked to connect to it.
             let is_open = self.reached.contains(&(candidate, candidate));
             let is_wanted =
                 |sid| (is_open || sid == candidate) && !self.reached.contains(&(sid, candidate));
@@ -56,11 +58,13 @@ impl ReachabilityCheck {
     pub(super) fn handle_reply(&mut self, shared: &Shared, from: Sid, answer: Probe) {
         match answer {
             Probe::Port(candidate) if shared.quorum.is_voter(candidate) => {
+                // When a candidate has just opened its port, the next probes are due at once.
                 if self.reached.insert((from, candidate)) && from == candidate {
                     self.next_ms = 0;
                 }
             }
             Probe::Port(_) => {}
+            // An observer master cannot be tested, so all voters are assumed to reach it.
             Probe::Unchecked => {
                 self.reached.extend(shared.quorum.voters().iter().map(|voter| (*voter, from)))
             }

@@ -36,7 +36,8 @@ pub(super) struct PendingSyncs {
     queues: BTreeMap<Recipient, VecDeque<PendingSync>>,
     /// The last sync that has arrived.
     pub last: SyncNumber,
-    /// The last sync that needs PINGs.
+    /// The last sync that no quorum had confirmed when it arrived. Every follower must be sent a
+    /// PING after it.
     last_unconfirmed: SyncNumber,
     /// When the sync `last_unconfirmed` arrived, milliseconds.
     unconfirmed_ms: u64,

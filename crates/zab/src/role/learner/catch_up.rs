@@ -60,8 +60,8 @@ impl Source {
     }
 }
 
-/// Plans the catch-up of a learner with the history up to `through`; `None` if only the
-/// files can tell.
+/// Plans how to bring a learner to the zxid `through`. Returns `None` if the transactions in memory
+/// do not suffice to decide, so that the storage layer must search the log.
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
     // Find the mark that this history has at the learner's last zxid.
     let learner_mark = last_mark(learner);
@@ -113,6 +113,8 @@ pub(crate) fn adapt_plan_to_version(
     // A learner can also fail on transactions of known types, for example if one exceeds its size
     // limit. So a learner that keeps failing gets a snapshot, too.
     let keeps_failing = learner.persistent_failures(shared).is_some();
+    // A snapshot can replace an unreadable transaction only if that is committed, and only if the
+    // learner may get a snapshot for this purpose.
     match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
         Some((zxid, _)) if *zxid > through || !reader.may_snap => Err(*zxid),
         Some(_) => Ok(Some(SyncPlan::Snap)),
@@ -203,8 +205,9 @@ fn plan_from_memory(
     Some(plan_from_log(last, is_oxkeeper, zxids))
 }
 
-/// Returns whether a zxid identifies a history. Counter 0 stands for an epoch, and zxid 0 for an
-/// empty directory, which may have been filled otherwise before.
+/// Returns whether a zxid names a transaction, so that two histories can be compared by it. A zxid
+/// with counter 0 only names an epoch. Zxid 0 means that no transaction is logged, which does not
+/// prove that two servers have the same data.
 fn is_transaction(zxid: Zxid) -> bool {
     zxid.0 > 0 && zxid.counter() != 0
 }
