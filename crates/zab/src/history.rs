@@ -203,10 +203,14 @@ impl History {
         // Count the cached commits that are durable; the last of them is the answer. If there is
         // none, the answer is the base, which precedes the cache. If not even the base is durable,
         // the saved value still applies.
-        let at = match self.committed.partition_point(|(zxid, _)| *zxid <= self.durable) {
+        let durable_count = self.committed.partition_point(|(zxid, _)| *zxid <= self.durable);
+        let at = match durable_count {
             0 if self.base <= self.durable => Milestone { zxid: self.base, mark: self.base_mark },
             0 => return self.committed_on_disk,
-            count => Milestone::of(self.committed[count - 1].0, &self.committed[count - 1].1),
+            count => {
+                let (zxid, payload) = &self.committed[count - 1];
+                Milestone::of(*zxid, payload)
+            }
         };
         // Zxid 0 stands for an empty history, and is not a transaction.
         if at.zxid > Zxid::ZERO { Some(at) } else { self.committed_on_disk }
@@ -221,8 +225,8 @@ impl History {
     /// [`History::mark_commits_final`].
     pub(crate) fn mark_commits_provisional(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
-        // `take` clears the flag, and returns whether commits were final until now.
-        if std::mem::take(&mut self.are_commits_final) {
+        let were_commits_final = std::mem::take(&mut self.are_commits_final);
+        if were_commits_final {
             self.last_final_commit = Some(self.last_committed);
         }
     }

@@ -17,6 +17,13 @@ const VERSION: i32 = 0;
 /// The length of every heartbeat, in bytes.
 const LENGTH: usize = 74;
 
+// The values of the byte that identifies the `LeaseMessageKind`.
+const KIND_RENEW: u8 = 1;
+const KIND_GRANT: u8 = 2;
+const KIND_REPORTED: u8 = 3;
+const KIND_PROBE: u8 = 4;
+const KIND_PROBE_REPLY: u8 = 5;
+
 /// The content of a [`LeaseMessage`]. Each timestamp is in milliseconds on the clock of the server
 /// that took it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +97,7 @@ impl LeaseMessage {
         let span_ms = rest.get_u64();
 
         let body = match kind {
-            1 => LeaseMessageKind::Renew {
+            KIND_RENEW => LeaseMessageKind::Renew {
                 since_ms,
                 sent_ms,
                 echo_ms,
@@ -98,15 +105,15 @@ impl LeaseMessage {
                 via,
                 has_unleased_learner: flag,
             },
-            2 => LeaseMessageKind::Grant {
+            KIND_GRANT => LeaseMessageKind::Grant {
                 sent_ms,
                 echo_ms,
                 age_ms: span_ms,
                 has_unleased_learner: flag,
             },
-            3 => LeaseMessageKind::Reported { since_ms, through_ms: echo_ms },
-            4 => LeaseMessageKind::Probe,
-            5 => LeaseMessageKind::ProbeReply { is_leaderless: flag },
+            KIND_REPORTED => LeaseMessageKind::Reported { since_ms, through_ms: echo_ms },
+            KIND_PROBE => LeaseMessageKind::Probe,
+            KIND_PROBE_REPLY => LeaseMessageKind::ProbeReply { is_leaderless: flag },
             _ => return None,
         };
         Some(Self { from, to, epoch, body })
@@ -124,15 +131,22 @@ impl LeaseMessage {
                 round_trip_ms,
                 via,
                 has_unleased_learner,
-            } => (1, has_unleased_learner, via.0, [since_ms, sent_ms, echo_ms, round_trip_ms]),
+            } => (
+                KIND_RENEW,
+                has_unleased_learner,
+                via.0,
+                [since_ms, sent_ms, echo_ms, round_trip_ms],
+            ),
             LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased_learner } => {
-                (2, has_unleased_learner, 0, [0, sent_ms, echo_ms, age_ms])
+                (KIND_GRANT, has_unleased_learner, 0, [0, sent_ms, echo_ms, age_ms])
             }
             LeaseMessageKind::Reported { since_ms, through_ms } => {
-                (3, false, 0, [since_ms, 0, through_ms, 0])
+                (KIND_REPORTED, false, 0, [since_ms, 0, through_ms, 0])
             }
-            LeaseMessageKind::Probe => (4, false, 0, [0; 4]),
-            LeaseMessageKind::ProbeReply { is_leaderless } => (5, is_leaderless, 0, [0; 4]),
+            LeaseMessageKind::Probe => (KIND_PROBE, false, 0, [0; 4]),
+            LeaseMessageKind::ProbeReply { is_leaderless } => {
+                (KIND_PROBE_REPLY, is_leaderless, 0, [0; 4])
+            }
         };
 
         let mut out = Vec::with_capacity(LENGTH);

@@ -113,7 +113,7 @@ impl Following {
         // earlier history cannot be trusted either.
         let cut = packet::decode_milestones(packet.data.as_deref()).first().copied();
         let is_other_history = cut.is_some_and(|cut| match shared.history.lookup(cut.zxid) {
-            Lookup::At(local_txn) => local_txn.differs(cut.mark),
+            Lookup::At(local_mark) => local_mark.differs(cut.mark),
             Lookup::Absent | Lookup::Beyond | Lookup::Earlier => false,
         });
         if is_other_history && !mutant!(HistoriesMixed) {

@@ -45,7 +45,7 @@ impl Leading {
         // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
         let is_remembered = shared.config.members.contains_key(&learner.sid)
             || self.first_links.contains_key(&learner.sid)
-            || learner.is_oxkeeper && self.first_links.len() < MAX_FIRST_LINKS;
+            || (learner.is_oxkeeper && self.first_links.len() < MAX_FIRST_LINKS);
         if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }

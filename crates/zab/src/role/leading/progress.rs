@@ -135,12 +135,13 @@ impl Leading {
     fn report_stall(&self, shared: &mut Shared) {
         let tick_ms = shared.options.tick_ms;
         let has_own_log = !self.stalls.own_log.is_stall(tick_ms);
-        let logs = |learner: &Learner| learner.gets_broadcasts() && !learner.log.is_stall(tick_ms);
+        let is_logging =
+            |learner: &Learner| learner.gets_broadcasts() && !learner.log.is_stall(tick_ms);
         let can_log = |sid| {
             if sid == shared.me() {
                 has_own_log
             } else {
-                self.learners.iter().any(|learner| learner.sid == sid && logs(learner))
+                self.learners.iter().any(|learner| learner.sid == sid && is_logging(learner))
             }
         };
 
