@@ -67,7 +67,8 @@ pub enum Outcome {
     Answer(ErrorCode),
     /// Answers a write that the eager ACL check rejected. The reply carries no zxid.
     Refusal(ErrorCode),
-    /// `/zookeeper/config` is set without a transaction, unless it shows a later configuration.
+    /// Sets `/zookeeper/config` without a transaction. Nothing changes if the znode already holds a
+    /// later configuration.
     Config {
         /// Version of the configuration.
         version: Zxid,
@@ -76,8 +77,8 @@ pub enum Outcome {
         /// mtime of the node, milliseconds since 1970.
         time_ms: i64,
     },
-    /// A client that has resumed its session may read: the earlier writes of the session are
-    /// applied.
+    /// Allows a client that has resumed its session to read. All writes that the session sent on
+    /// earlier connections are applied at this point.
     EarlierWritesApplied {
         /// New connection of the client.
         connection: ConnId,
@@ -108,7 +109,8 @@ pub struct Commit {
 pub struct ApplyResult {
     /// Fronts with new items in their inboxes, one bit each.
     pub fronts: u64,
-    /// Transactions after which the tree's digest differs from the announced one.
+    /// Transactions after which the tree's digest differs from the digest that the leader logged
+    /// with them.
     pub digest_mismatches: Vec<DigestMismatch>,
 }
 
@@ -132,7 +134,8 @@ struct Fronts<'a> {
     recent: Vec<Arc<[u32]>>,
     /// Session that the current transaction closes.
     closing: Option<SessionId>,
-    /// The reply to the current transaction, if that is applied from a [`Plan`].
+    /// The partly written reply to the current transaction. It is `Some` only if a local client
+    /// waits for the transaction and the transaction is applied from a [`Plan`].
     answer: Option<Answer>,
     meter: &'a mut dyn Meter,
 }
@@ -206,8 +209,9 @@ impl ChangeSink for Fronts<'_> {
     }
 }
 
-/// Returns a list of watchers for an event. Thousands of events of one multi may have the same
-/// thousands of persistent watchers, and then share one list.
+/// Returns `watchers` as a reference-counted list, reusing an equal list from `recent` if there is
+/// one. One multi can cause thousands of events for the same thousands of persistent watchers, and
+/// a copy for each event would need too much memory.
 fn share_watchers(recent: &mut Vec<Arc<[u32]>>, watchers: &[u32]) -> Arc<[u32]> {
     if watchers.len() <= MAX_UNSHARED_WATCHERS {
         return watchers.into();
@@ -319,6 +323,7 @@ fn apply_txn(
     let (header, parts) = txn::summarize(payload).expect(DECODE_INVARIANT);
     fronts.meter.applied(zxid, header.time);
 
+    // A reply that depends on the client's original request is built only by `apply_in_full`.
     let needs_request = origin.is_some_and(|origin| origin.request.is_some());
     let Some(plan) = plan.filter(|plan| !needs_request && tree.can_apply_plan(plan, zxid)) else {
         return apply_in_full(tree, fronts, result, zxid, payload, parts, origin);
@@ -523,6 +528,8 @@ fn run_queued_reads(
         inbox.shared_parts.extend(shared_parts.drain(..));
     }
 
+    // The reads may have set this front's first watch, which later changes of the batch must
+    // trigger.
     if !watches.is_empty() {
         watch_locks.activate(index);
     }

@@ -18,8 +18,9 @@ use std::sync::Arc;
 
 /// Length of a frame's length field.
 const LENGTH_BYTES: usize = 4;
-/// Maximum length of the user names in each line of a multi after the first. The log would
-/// otherwise grow with the product of names and operations.
+/// A multi gets one audit line per operation, and each line names the client's users. The first
+/// line has all names, and later lines truncate them to this length. Otherwise many long names
+/// times many operations would flood the log.
 const MAX_REPEATED_USER_BYTES: usize = 512;
 
 /// One line of the audit log. Fields that are `None` are left out.
@@ -77,20 +78,24 @@ impl Auditor {
         op: OpCode,
         body: &[u8],
     ) {
+        // `sync` and closeSession produce no audit line, so their bodies are not copied. They still
+        // get an entry, because replies are matched to the entries by their order.
         let body = if op.is_write() { body.to_vec() } else { Vec::new() };
         let identities = identities.clone();
         let waiting = PendingWrite { session, identities, peer, op, body, payload: None };
         self.waiting.entry(connection).or_default().push_back(waiting);
     }
 
-    /// Records the transaction of the connection's oldest write, whose reply comes next.
+    /// Stores the transaction of the connection's oldest unanswered write. The audit lines of a
+    /// ClickHouse Keeper write are built from that transaction when the reply arrives.
     pub(crate) fn record_txn(&mut self, connection: ConnId, payload: Bytes) {
         if let Some(write) = self.waiting.get_mut(&connection).and_then(VecDeque::front_mut) {
             write.payload = Some(payload);
         }
     }
 
-    /// Makes the lines of the connection's oldest write from the frame of its reply.
+    /// Builds the audit lines of the connection's oldest unanswered write, given the frame of its
+    /// reply.
     pub(crate) fn answered(&mut self, connection: ConnId, frame: &[u8]) {
         let Some(queue) = self.waiting.get_mut(&connection) else { return };
         let write = queue.pop_front();
@@ -187,6 +192,7 @@ impl PendingWrite {
         };
 
         let mut parts = clickhouse::lines(request, self.payload.as_deref(), line);
+        // Only the first line has the untruncated user names.
         if let Some(first) = parts.first_mut() {
             first.users = whole.users;
         }
@@ -210,6 +216,8 @@ impl PendingWrite {
 
         for write in &writes {
             let header = MultiHeader::read(reply);
+            // The reply to a failed multi has an error in its header, or an error result for each
+            // part.
             if !success
                 || !header.is_ok_and(|header| !header.done && header.kind != OpCode::ERROR.0)
             {
@@ -249,6 +257,7 @@ impl PendingWrite {
             }
         }
 
+        // Only the first line has the untruncated user names.
         if let Some(first) = parts.first_mut() {
             first.users = whole.users;
         }

@@ -35,8 +35,9 @@ pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
 /// a long multi-read cannot create a log record or a quorum packet that another server rejects.
 pub const MAX_MULTI_READ_BYTES: usize = 32 << 20;
 
-/// Returns the maximum size of the deletes that the removals of one request may log.
-/// `max_length_bytes` is `jute.maxbuffer` plus its `extrasize`, which doubles it by default.
+/// Returns the maximum size of the deletes that the removals of one request may log: half of
+/// `jute.maxbuffer`, but at most `MAX_REMOVAL_BYTES`. `max_length_bytes` is `jute.maxbuffer` plus
+/// its `extrasize`. By default that is twice `jute.maxbuffer`, so it is divided by 4.
 pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
     MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
 }
@@ -117,8 +118,9 @@ impl KeeperExtensions {
     }
 }
 
-/// Returns whether the tree has a znode where ClickHouse looks for the flags, as a copy of Keeper's
-/// tree does. The server's health reports it.
+/// Returns whether a real znode exists at the path from which ClickHouse reads the feature flags.
+/// That happens if the data was copied from ClickHouse Keeper. The server then offers no
+/// extensions, and a health check reports this.
 pub fn has_flags_znode(tree: &Tree) -> bool {
     tree.get(FLAGS_PATH).is_some()
 }

@@ -29,8 +29,8 @@ impl Commits {
         if self.0.is_empty() { self.swap(new) } else { self.0.extend(new.drain(..)) }
     }
 
-    /// Moves the first commits to the empty `slice`, until their work reaches `znodes`. Takes at
-    /// least one.
+    /// Moves the oldest commits to `slice`, which must be empty. It stops after the commit with
+    /// which the estimated work reaches `znodes`, so it takes at least one commit if there is any.
     #[inline]
     pub fn take(&mut self, tree: &Tree, znodes: usize, slice: &mut Vec<Commit>) {
         let mut work = 0;
@@ -39,9 +39,11 @@ impl Commits {
             work >= znodes
         };
 
+        // A single commit is taken in any case, so its work need not be estimated.
         let last = if self.0.len() > 1 { self.0.iter().position(is_last) } else { None };
         match last {
             Some(last) => slice.extend(self.0.drain(..=last)),
+            // The whole queue fits into the slice.
             None => self.swap(slice),
         }
     }

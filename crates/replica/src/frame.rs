@@ -19,7 +19,8 @@ pub const MAX_BYTES: usize = i32::MAX as usize;
 /// Data and events of at least this length are shared by the replies that carry them.
 pub const MIN_SHARED_BYTES: usize = 8 << 10;
 
-/// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
+/// A large payload that a frame holds by reference instead of as a copy: the offset in the frame's
+/// buffer at which the payload belongs, and the payload itself.
 pub type SharedPart = (usize, Shared);
 
 /// Copies shared parts into the buffer that has left them out. Their positions must ascend. The
@@ -60,6 +61,7 @@ pub fn end(out: &mut Vec<u8>, start: usize) {
 /// too long for a frame, replaces it with a MarshallingError without a body and returns false.
 #[inline]
 pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes: usize) -> bool {
+    // The length of a frame does not include its 4-byte length field.
     let Ok(length) = i32::try_from(out.len() - start - 4 + shared_part_bytes) else {
         replace_with_error(out, start);
         return false;

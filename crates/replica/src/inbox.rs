@@ -83,8 +83,8 @@ pub enum Item {
         /// The limit.
         exceeded_limit: ExceededLimit,
     },
-    /// Note the transaction of a write of the ClickHouse Keeper extensions for the audit log. Its
-    /// reply follows.
+    /// Pass the transaction of a ClickHouse Keeper write to the audit log, which builds its lines
+    /// from it. The reply to the write is the next item for this connection.
     Logged {
         /// Connection of the client.
         connection: ConnId,
@@ -108,8 +108,9 @@ pub enum Item {
         /// the session are not applied yet.
         waits: bool,
     },
-    /// Let a client that has resumed its session read: the earlier writes of the session are
-    /// applied.
+    /// Let the connection's queued reads run. For a resumed session, this means that the writes
+    /// from its earlier connections are applied. It is also sent after the reply to an admin
+    /// request.
     EarlierWritesApplied {
         /// Connection of the client.
         connection: ConnId,
@@ -127,8 +128,8 @@ pub enum Item {
         /// The connection.
         connection: ConnId,
     },
-    /// Count writes as finished that get no answer, since the server's role has ended before their
-    /// commit.
+    /// These writes will never get a reply, for example because the server's role ended before
+    /// their commit. The front must stop counting them as outstanding.
     WritesAbandoned {
         /// Number of writes.
         writes: usize,
@@ -153,8 +154,8 @@ pub struct AnsweredRequest {
     pub write: bool,
 }
 
-/// The queue of a front. The back-pressure on its connections and the number of their watches bound
-/// it.
+/// The items that wait for a front. It has no limit of its own: back-pressure on the connections
+/// bounds the replies, and the number of watches bounds the events.
 #[derive(Debug, Default)]
 pub struct Inbox {
     /// The items, in order.
@@ -192,7 +193,8 @@ impl Inbox {
 
 /// The part of a front that other threads use. Lock order: tree, watches, inbox.
 ///
-/// Aligned so that two fronts share no cache line, which x86 fetches in pairs.
+/// It is aligned to 128 bytes to avoid false sharing between fronts, because x86 fetches its
+/// 64-byte cache lines in pairs.
 #[derive(Default)]
 #[repr(align(128))]
 pub struct FrontShared {
@@ -205,7 +207,8 @@ pub struct FrontShared {
     index: OnceLock<Arc<WatchIndex>>,
     /// Queue of the front.
     pub inbox: Mutex<Inbox>,
-    /// Also applies to the reads that a committing thread answers for this front.
+    /// The limits of a multiRead. They are stored here because the thread that applies commits also
+    /// answers reads for this front.
     pub(crate) multi_read_limits: MultiReadLimits,
 }
 

@@ -54,7 +54,8 @@ pub struct ThrottleOptions {
 pub struct Weights {
     /// Cost of a new global session. Size and refills of the bucket are multiplied by it.
     pub global: u64,
-    /// Cost of a new session of the kind that this server creates.
+    /// Cost of a new session on this server: that of a local session if those are enabled, and
+    /// otherwise that of a global one.
     pub fresh: u64,
     /// Cost of resuming a session.
     pub renewal: u64,
@@ -65,9 +66,10 @@ pub struct Weights {
 pub struct Throttle {
     options: ThrottleOptions,
     tokens: u64,
-    /// When the bucket was last refilled.
+    /// When the bucket was last refilled, in monotonic milliseconds.
     filled_ms: u64,
-    /// When the drop probability was last reconsidered.
+    /// When `adapt` last ran, in monotonic milliseconds. The drop probability stays unchanged for
+    /// `freeze_time_ms` afterwards.
     frozen_ms: u64,
     drop_chance: f64,
     /// State of a xorshift generator, which must not be 0.
@@ -153,6 +155,7 @@ impl Throttle {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
+        // An `f64` has 53 bits of precision, so use the upper 53 bits.
         (self.random >> 11) as f64 / (1u64 << 53) as f64
     }
 }
@@ -169,6 +172,7 @@ pub struct Limits {
     large: AtomicUsize,
     /// Bytes of the heavy requests in progress.
     heavy: AtomicUsize,
+    /// The memory of long ClickHouse multi-reads. It is unrelated to `largeRequestThreshold`.
     pub(crate) large_requests: LargeRequestPool,
     /// The memory budget for pending output.
     pub unsent: Budget,
@@ -291,7 +295,8 @@ impl Limits {
     }
 }
 
-/// Bytes of one request in the budgets.
+/// The bytes that one request has added to the budgets for heavy and for large requests. They are
+/// subtracted again when the request is answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     heavy: usize,

@@ -57,7 +57,8 @@ pub struct PathSampler {
     random: u32,
     /// The sampled paths, concatenated.
     text: String,
-    /// For each sample its end in `text`, what was done, and the number of uses that it stands for.
+    /// For each sample: the offset in `text` at which its path ends, whether the path was read or
+    /// written, and the number of uses that the sample represents.
     entries: Vec<(u32, PathUse, u32)>,
 }
 
@@ -99,8 +100,8 @@ impl PathSampler {
 
     fn push_sample(&mut self, path: &str, access: PathUse) {
         if self.sample_interval > 1 {
-            // Random distances (xorshift), since a fixed one could miss all uses of a path in a
-            // regular pattern.
+            // Choose the distance to the next sample at random (xorshift). With a fixed distance, a
+            // regular access pattern could hide a busy path from every sample.
             let mut random = self.random | 1;
             random ^= random << 13;
             random ^= random >> 17;
@@ -148,7 +149,8 @@ pub struct NamespaceBytes {
     runs: Vec<Run>,
 }
 
-/// The first bytes of a path: a namespace between two slashes.
+/// A short namespace in the form `/name/`, packed into one integer so that it can be compared with
+/// the first eight bytes of a path at once.
 #[derive(Clone, Copy, Debug)]
 struct Prefix {
     bytes: u64,
@@ -157,6 +159,8 @@ struct Prefix {
 }
 
 impl Prefix {
+    /// Packs `namespace`, which has its leading slash, and a trailing slash. Returns `None` if that
+    /// is longer than eight bytes.
     fn new(namespace: &str) -> Option<Self> {
         let length = namespace.len() + 1;
         let mut bytes = [0; 8];
@@ -189,6 +193,7 @@ impl NamespaceBytes {
         };
         let bytes = length as u64 + bytes;
 
+        // Switch to the path's namespace if necessary. The root has none, and is not recorded.
         if !self.is_in_last_namespace(path) && !self.begin_namespace(path) {
             return;
         }

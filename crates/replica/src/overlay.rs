@@ -64,7 +64,7 @@ pub struct Record {
     pub digest: NodeDigest,
     /// Length of its data; 0 for null.
     pub data_length: usize,
-    /// Its place in the tree. `None` if its creation is pending.
+    /// The node's id in the tree. `None` if its creation is still pending.
     pub node: Option<NodeId>,
 }
 
@@ -114,14 +114,16 @@ impl Record {
     }
 }
 
-/// What a change replaces.
+/// The id and digest of a node before a change. The old digest must be subtracted from the tree's
+/// digest.
 #[derive(Clone, Copy, Debug)]
 pub struct PreviousState {
     node: Option<NodeId>,
     digest: NodeDigest,
 }
 
-/// Where a new node belongs.
+/// The result of a lookup that found no node at a path. It holds what is needed to create the node
+/// without a second lookup.
 #[derive(Clone, Copy, Debug)]
 pub struct Vacancy {
     /// Hash of the path.
@@ -135,7 +137,8 @@ pub struct Vacancy {
 enum Key {
     /// A node that is in the tree and stays there.
     Node(NodeId),
-    /// The path of a node that is created or deleted, by its place in [`Overlay::names`].
+    /// A node that is created or deleted, identified by its path. The path is stored in
+    /// [`Overlay::names`], at the offset `at` minus `names_start`.
     Path { at: u64, length: u32 },
 }
 
@@ -172,7 +175,8 @@ pub struct Overlay {
     changes: VecDeque<Change>,
     /// Number of the first change in the queue.
     first: u64,
-    /// The newest change of each chain. Numbers before `first` end a search.
+    /// The hash table: for each chain, the number of its newest change. A number below `first`
+    /// means that the chain is empty.
     heads: Vec<u64>,
     hasher: SeededState,
     /// Number of changes with a [`Key::Path`].
@@ -189,7 +193,7 @@ pub struct Overlay {
     /// Only a recursive removal needs it, so [`Overlay::index_children`] fills it on demand.
     /// Entries may refer to changes that were applied or rolled back since.
     children: BTreeSet<(u32, u64)>,
-    /// The changes before this one are in [`Overlay::children`].
+    /// [`Overlay::children`] covers all changes with a lower number than this.
     indexed: u64,
     digest: u64,
     /// Digest before the current transaction.
@@ -218,10 +222,11 @@ pub struct Overlay {
 
 /// Initial number of hash chains.
 const MIN_HEADS: usize = 64;
-/// Number of consecutive nodes whose chains are next to each other.
+/// Nodes with consecutive ids are hashed in groups of this size, so that a group's chains are
+/// adjacent in `heads`.
 const NEIGHBOURS: u32 = 64;
-/// Paths of applied changes are removed only from a buffer above this size, since that moves the
-/// rest.
+/// `names` is compacted only when it is longer than this, because removing the paths of applied
+/// changes moves all remaining paths in memory.
 const MAX_UNUSED_BYTES: usize = 64 << 10;
 
 impl Overlay {
@@ -363,7 +368,8 @@ impl Overlay {
         slash: usize,
         parent: Option<NodeId>,
     ) -> Option<Vacancy> {
-        // "/" is the root, not a child without a name.
+        // Use the general lookup if the parent is not in the tree yet, or if the path ends with its
+        // slash. The latter is "/", which is the root and not a child with an empty name.
         let Some(parent) = parent.filter(|_| slash + 1 < path.len()) else {
             return if self.get(tree, path).is_some() {
                 None
@@ -474,6 +480,7 @@ impl Overlay {
 
     /// Builds the index for [`Overlay::pending_children`], in amortised constant time per change.
     pub fn index_children(&mut self) {
+        // Most entries refer to changes that have left the queue, so rebuild the index.
         if self.children.len() > 2 * self.changes.len() {
             self.children.clear();
             self.indexed = 0;
@@ -526,6 +533,8 @@ impl Change {
     }
 }
 
+/// Returns the `ephemeralOwner` if a change of the transaction `zxid` concerns a node that the same
+/// transaction creates, and that node has an owner.
 #[inline]
 fn creation_owner(zxid: Zxid, key: Key, record: Option<&Record>) -> Option<i64> {
     let stat = &record?.stat;

@@ -85,9 +85,11 @@ pub struct PrepareContext<'a> {
     /// Bytes of ephemeral paths that the session may still add, so that the transaction which
     /// closes it does not become too long (ZOOKEEPER-4306).
     pub ephemeral_budget: &'a mut usize,
-    /// Error for ephemeral nodes, if the session may have none since it is not global.
+    /// The error for a create of an ephemeral znode. It is set if the session is not global,
+    /// because only a global session may own ephemerals.
     pub ephemeral_create_error: Option<ErrorCode>,
-    /// Receives the body of the transaction. After an error it contains a part of it.
+    /// The buffer to which the body of the transaction is appended. After an error it may hold an
+    /// incomplete body.
     pub out: &'a mut Vec<u8>,
 }
 
@@ -321,6 +323,7 @@ impl PrepareContext<'_> {
             return ttl_owner(ttl).map(|_| ()).ok_or(ErrorCode::BAD_ARGUMENTS);
         }
 
+        // Without a TTL flag, the request must not have a TTL. A negative value stands for none.
         if ttl >= 0 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
@@ -401,6 +404,8 @@ impl PrepareContext<'_> {
         self.overlay.set(parent_path, before, Some(parent));
         self.overlay.set(name, node.previous_state(), None);
 
+        // A deleted ephemeral no longer needs room in its owner's closeSession transaction, so the
+        // owner's budget gets those bytes back.
         if node.stat.ephemeral_owner == self.session.0 {
             *self.ephemeral_budget = self.ephemeral_budget.saturating_add(ephemeral_cost(name));
         } else if let OwnerKind::Ephemeral(owner) = self.owner_kind(node.stat.ephemeral_owner) {
@@ -510,7 +515,8 @@ impl PrepareContext<'_> {
     }
 
     /// Appends the path and data to the transaction by copying their bytes from the request. A
-    /// valid path has only one encoding, so the result is the same as encoding them again.
+    /// valid path has only one encoding, so the result is the same as encoding them again. `name`
+    /// and `data` are used only to assert this in debug builds.
     #[inline]
     fn copy_encoded(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
         let start = self.out.len();
@@ -757,8 +763,9 @@ fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     Ok(parent)
 }
 
-/// Returns the next version if the current one is the expected one. A version that has wrapped
-/// around skips -1, which a client cannot expect because it means "any".
+/// Checks that the current version is the expected one, and returns the next version. After the
+/// counter has wrapped around, the version after -2 is 0. The value -1 is skipped, because in a
+/// request it means "any version".
 fn check_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != ANY_VERSION && expected != current {
         return Err(ErrorCode::BAD_VERSION);

@@ -1,5 +1,8 @@
 //! Executes read requests against the committed tree: checks ACLs, registers watches and serializes
 //! the reply. Reads are local and never involve the leader.
+//!
+//! A *shared part* is large znode data or a long child list that a reply holds by reference,
+//! instead of as a copy in its buffer.
 
 mod clickhouse;
 mod multi;
@@ -26,7 +29,9 @@ use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
 use oxkeeper_tree::{Node, ParentCache, Tree};
 use std::cell::RefCell;
 
-/// Lists are shared from a smaller size than data, because encoding costs more than copying.
+/// A child list of at least this size becomes a shared part. The threshold is lower than that for
+/// data, because a list that is not shared must be encoded for each reply, which costs more than
+/// copying data.
 const MIN_SHARED_LIST_BYTES: usize = 4 << 10;
 /// The modes of `addWatch`.
 const PERSISTENT_MODE: i32 = 0;
@@ -65,14 +70,14 @@ pub struct ReadContext<'a> {
     pub schemes: &'a Schemes,
     /// Receiver of metrics.
     pub meter: &'a mut dyn Meter,
-    /// The parent of the node that was read last.
+    /// Caches the parent of the znode that was read last, which speeds up lookups of its siblings.
     pub parent_cache: &'a RefCell<ParentCache>,
     /// Receives the large parts of the reply, which are left out of its buffer. Empty before each
     /// read.
     pub shared_parts: &'a mut Vec<SharedPart>,
     /// The configured limits of a multiRead.
     pub multi_read_limits: &'a MultiReadLimits,
-    /// The limit that the reply has exceeded.
+    /// Set by the read if its reply exceeds a size limit, so that the caller can log that.
     pub exceeded_limit: Option<ExceededLimit>,
 }
 
@@ -105,7 +110,8 @@ impl From<ErrorCode> for ReadError {
 /// request of one megabyte could read a large znode so many times that the reply exhausts the
 /// memory. By default no client accepts a reply of this size anyway.
 pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
-/// Longest list of names that leaves room in a frame for the header, the count and a Stat.
+/// The longest list of names that fits into a frame together with the reply header (16 bytes), the
+/// number of names (4 bytes) and a Stat (68 bytes).
 const MAX_LIST_BYTES: usize = frame::MAX_BYTES - 16 - 4 - 68;
 
 impl<'a> ReadContext<'a> {
@@ -312,6 +318,7 @@ impl<'a> ReadContext<'a> {
         self.meter.read(path, node.data().map_or(0, <[u8]>::len));
     }
 
+    /// Appends the znode's data as a shared part, or as a copy if the tree cannot share it.
     #[inline(never)]
     fn share_data(&mut self, node: Node<'a>, out: &mut Vec<u8>) {
         let Some(data) = node.shared_data() else { return out.buffer(node.data()) };
@@ -325,6 +332,8 @@ impl<'a> ReadContext<'a> {
         node: Node<'a>,
         out: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
+        // A short list is encoded into the reply, a long one is shared, and one that cannot fit
+        // into a frame is an error.
         let shared = match self.tree.child_list_bytes_of(node.id()) {
             ..MIN_SHARED_LIST_BYTES => None,
             MIN_SHARED_LIST_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
@@ -492,7 +501,8 @@ fn truncate_at_null(request: &mut SetWatches2<'_>) -> bool {
     is_truncated
 }
 
-/// Refuses a null path with the error that Java's exception leads to.
+/// Rejects a null path with MarshallingError. ZooKeeper throws an exception on a null path, and
+/// answers with that error.
 fn required(path: Option<&str>) -> Result<&str, ReadError> {
     path.ok_or(ReadError::Empty(ErrorCode::MARSHALLING_ERROR))
 }

@@ -6,7 +6,8 @@ use log::warn;
 use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_proto::SessionId;
 
-/// Maximum number of sessions logged per reason and interval, once each.
+/// For each reason, at most this many different sessions are logged in one interval of
+/// `INTERVAL_MS`. Each of them is logged only once in that interval.
 const MAX_SESSIONS: usize = 5;
 const INTERVAL_MS: u64 = 10_000;
 
@@ -21,13 +22,14 @@ pub(crate) enum RejectionReason {
     AclOfSetAcl,
     /// The transaction would be too long.
     Transaction,
-    /// The id of the session has the form of a container's or a TTL node's owner.
+    /// The session cannot own an ephemeral znode, because its id, stored as `ephemeralOwner`, would
+    /// be read as the marker of a container or TTL znode.
     SessionLikeOwner,
     /// `createTTL` without the flag of a TTL node.
     TtlWithoutFlag,
     /// A quota for the root.
     QuotaOfRoot,
-    /// The usage of a quota would be unreadable.
+    /// The new data of a `zookeeper_stats` znode, which holds a quota's usage, cannot be parsed.
     QuotaUsage,
     /// A recursive removal would log too many deletes.
     Removal,

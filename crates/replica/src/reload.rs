@@ -49,8 +49,8 @@ pub fn export(
     Ok(state)
 }
 
-/// The first half of [`export`], which is quick and yields the deadlines. Also returns the id of
-/// each connection of the state.
+/// The first half of [`export`]: captures everything except the watches. It is quick, so the caller
+/// learns each connection's deadline early. Also returns the id of each connection in the state.
 ///
 /// # Errors
 /// As [`export`].
@@ -83,7 +83,8 @@ pub fn export_connections(
     Ok((state, ids))
 }
 
-/// The second half of [`export`], which may take long.
+/// The second half of [`export`]: adds the watches of the exported connections to `state`. This can
+/// take long if there are many watches. `ids` is the list that [`export_connections`] returned.
 pub fn export_watches(fronts: &[&Front], ids: &[ConnId], state: &mut State) {
     for (number, front) in (0..).zip(fronts) {
         let all = ids.iter().copied().zip(&mut state.connections);
@@ -117,6 +118,8 @@ pub fn adopt(
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
             return None;
         }
+        // The new process may have a different number of fronts, so distribute the connections
+        // round-robin.
         let id = fronts[index % fronts.len()].adopt(now, tree, connection, &state.paths)?;
         if has_session {
             debug_assert_eq!(tree.last_zxid(), state.last.zxid, "resume-needs-same-tree");

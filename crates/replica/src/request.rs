@@ -76,8 +76,8 @@ pub struct Write {
     pub body: Bytes,
     /// Identities of the connection.
     pub identities: Identities,
-    /// Reads that the client has submitted before this request and after the previous one for the
-    /// core.
+    /// The unanswered reads that the client sent between its previous write and this one. They are
+    /// answered just before this write is applied, so that they do not see it.
     pub before: Vec<QueuedRead>,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
@@ -166,7 +166,8 @@ pub enum ReadRequest<'a> {
 pub enum BadMulti {
     /// The body is not a valid list of writes or of reads.
     Unreadable,
-    /// A create other than `createTTL` has a null ACL. Java notices that earlier than other errors.
+    /// A create other than `createTTL` has a null ACL. ZooKeeper notices this before the request
+    /// has a zxid, so unlike `Unreadable` the error is not logged as a transaction.
     NullAcl,
 }
 
@@ -508,8 +509,9 @@ pub(crate) fn read_multi_into<'a>(
     }
 }
 
-/// Returns the operations of a multi's writes, found by their lengths and without decoding them. It
-/// ends early in a body that cannot be read, which is refused when it is decoded.
+/// Returns the opcodes of the writes in a multi. It skips over each record by its length fields
+/// instead of decoding it. The iterator ends early if the body is malformed; such a request is
+/// rejected later, when it is decoded.
 #[inline]
 pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
     /// Size of a `MultiHeader`: the operation, whether it is the last, and an error code.
@@ -536,6 +538,8 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
             rest.get(after_acl..)
         };
 
+        // After the path, `setData` has its data and a 4-byte version. Deletes and checks have only
+        // one 4-byte number.
         match op.kind()? {
             OpKind::Write(kind) => match kind {
                 WriteKind::SetData => skip(rest, 0)?.get(4..),

@@ -5,6 +5,10 @@
 //!
 //! To *touch* a session is to record activity of its client. Deadlines are stored in *tracker
 //! time*: monotonic time minus all pauses of this process.
+//!
+//! A *term* is the time under one leader, and a *link* is a quorum connection between a learner and
+//! the leader. Here `now_ms` and `deadline_ms` are instants on the monotonic clock, while
+//! `timeout_ms` and `tick_ms` are durations.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
@@ -21,7 +25,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub enum Owner {
     /// A connection of this server.
     Connection(ConnId),
-    /// A learner, by its first link in this term.
+    /// A learner that forwards the session's writes. The learner is identified by the first link
+    /// that it opened to this leader, so that it still owns its sessions after it reconnects.
     Link(LinkId),
 }
 
@@ -29,7 +34,9 @@ pub enum Owner {
 /// and would otherwise accept delayed requests of a closed one.
 #[derive(Default)]
 pub struct RecentlyClosed {
+    /// The closed sessions, for lookups.
     known: HashSet<SessionId>,
+    /// The same sessions, oldest first, so that the oldest can be dropped.
     in_order: VecDeque<SessionId>,
 }
 
@@ -70,7 +77,8 @@ impl SessionReportCounter {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Counts a report, before its sessions are collected.
+    /// Counts a new report. Call this before the report's sessions are collected, so that the
+    /// fronts touch a session again if it is active afterwards.
     pub fn begin(&self) {
         if !mutant!(HeardOnceATick) {
             self.0.fetch_add(1, Ordering::Relaxed);
@@ -81,11 +89,13 @@ impl SessionReportCounter {
 /// A tracked session.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Timeout at its creation, milliseconds.
+    /// The session timeout that was negotiated when the session was created, milliseconds.
     pub timeout_ms: i32,
-    /// Timeout of its last connection with this server, milliseconds.
+    /// A duration, not an instant: the session timeout of the client's latest connection to this
+    /// server, milliseconds. It differs from `timeout_ms` if the client resumed the session with
+    /// another timeout.
     pub resumed_ms: i32,
-    /// When it expires if it is not heard from, on the tracker's own clock.
+    /// When the session expires unless it is touched, in tracker time.
     deadline: i64,
     /// Whether it is being closed, so that no more writes are accepted.
     pub closing: bool,
@@ -115,7 +125,8 @@ pub struct SessionTracker {
     sessions: HashMap<SessionId, Session>,
     /// The sessions that can expire, by their deadline in tracker time.
     buckets: BTreeMap<i64, BTreeSet<SessionId>>,
-    /// The sum of all pauses of this server.
+    /// The total duration of all pauses of this process. Tracker time is monotonic time minus this
+    /// value.
     paused_ms: u64,
 }
 
@@ -130,7 +141,7 @@ impl SessionTracker {
         }
     }
 
-    /// Computes when a session expires that was heard from now.
+    /// Returns the deadline of a session that is touched at `now_ms`.
     pub fn deadline(&self, now_ms: u64, timeout_ms: i32) -> u64 {
         deadline(self.tick_ms, now_ms, timeout_ms)
     }
@@ -178,7 +189,8 @@ impl SessionTracker {
         }
 
         session.location.touch(now_ms, timeout_ms.unsigned_abs().into(), learner);
-        // Reports of two connections may arrive in either order, so the deadline never moves back.
+        // A client that has moved may be reported by both its old and its new server, in either
+        // order. So a touch only extends the deadline, and never shortens it.
         if deadline > session.deadline {
             self.move_to(id, deadline_ms);
         }
@@ -196,8 +208,9 @@ impl SessionTracker {
         true
     }
 
-    /// Records the timeout of a connection that was kept across an election, and counts it from now
-    /// unless the deadline is later.
+    /// Touches a session whose client stayed connected to this server during an election, and
+    /// records the timeout of that connection. The deadline becomes one such timeout from now. If
+    /// the current deadline is later than that, it is kept.
     pub fn touch_kept(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
         self.touch(now_ms, id, timeout_ms);
         if let Some(session) = self.sessions.get_mut(&id) {
@@ -217,7 +230,8 @@ impl SessionTracker {
         std::mem::replace(&mut session.owner, owner)
     }
 
-    /// Records that a connection has closed. It remains the owner.
+    /// Records that a connection has closed. The connection remains the session's owner, so that a
+    /// delayed write from a server that the client used earlier is still rejected.
     pub fn mark_disconnected(&mut self, id: SessionId, connection: ConnId) {
         if let Some(session) =
             self.sessions.get_mut(&id).filter(|session| session.connection() == Some(connection))
@@ -260,13 +274,14 @@ impl SessionTracker {
         Some(session)
     }
 
-    /// Sets a later deadline, also for a session that [`Self::next_expired`] has returned.
+    /// Sets the session's deadline to `deadline_ms`. If [`Self::next_expired`] has already returned
+    /// the session, it will return it again at the new deadline.
     pub fn defer(&mut self, id: SessionId, deadline_ms: u64) {
         self.move_to(id, deadline_ms);
     }
 
-    /// Takes a session that has expired, and returns it with its timeout. It stays tracked, but
-    /// does not expire again.
+    /// Returns a session whose deadline has passed, with its timeout in milliseconds. The session
+    /// stays in the tracker but leaves its bucket, so the next call does not return it again.
     pub fn next_expired(&mut self, now_ms: u64) -> Option<(SessionId, i32)> {
         let now = self.to_tracker_time(now_ms);
         let mut bucket = self.buckets.first_entry().filter(|bucket| *bucket.key() <= now)?;
@@ -285,10 +300,15 @@ impl SessionTracker {
             if mutant!(PostponedByTicks) { ms.next_multiple_of(self.tick_ms) } else { ms };
     }
 
-    /// Restarts the timeouts of the sessions whose clients an outage may have disconnected. This
-    /// does not count as hearing from them, so recurring outages cannot keep a dead session alive.
+    /// Gives a full timeout, counted from the end of an outage, to each session whose client the
+    /// outage may have disconnected. `outage_ms` is the period in which the leader had no quorum.
+    ///
+    /// The restart is not recorded as activity of the client. Otherwise repeated outages could keep
+    /// the session of a dead client alive forever.
     pub fn restart_after_outage(&mut self, outage_ms: Range<u64>) {
         let restarted = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
+            // Learners report their active sessions twice per tick, so the leader's record of a
+            // session's last activity can be half a tick out of date.
             let timeout_ms =
                 session.location.timeout_ms_if_interrupted(outage_ms.clone(), self.tick_ms / 2)?;
             let restarted_ms = self.deadline(outage_ms.end + timeout_ms, 0);
@@ -328,8 +348,9 @@ impl SessionTracker {
             .map(|(deadline, ids)| (self.paused_ms.wrapping_add_signed(*deadline), ids))
     }
 
-    /// Converts a time to the clock of the deadlines, which stands still during pauses. So a pause
-    /// moves all of them without touching any.
+    /// Converts monotonic time to tracker time, which stands still while the process is paused.
+    /// Adding a pause to `paused_ms` therefore postpones all deadlines at once, without an update
+    /// of each session.
     fn to_tracker_time(&self, mono_ms: u64) -> i64 {
         mono_ms.cast_signed() - self.paused_ms.cast_signed()
     }
@@ -352,7 +373,8 @@ impl SessionTracker {
     }
 }
 
-/// Computes when a session expires that was heard from now: at the end of its bucket.
+/// Returns the deadline of a session that is touched at `now_ms`: the first multiple of `tick_ms`
+/// after `now_ms + timeout_ms`.
 pub fn deadline(tick_ms: u64, now_ms: u64, timeout_ms: i32) -> u64 {
     let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
     ((now_ms + timeout_ms) / tick_ms + 1) * tick_ms

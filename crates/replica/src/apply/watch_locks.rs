@@ -25,11 +25,14 @@ impl<'a> WatchLocks<'a> {
         let index = shared.first().and_then(|front| front.index());
         let active = match index {
             Some(index) => index.watching_fronts(),
+            // Without an index, ask each front. Bit `i` of the result is set if front `i` has
+            // watches.
             None => shared.iter().rfold(0, |set, front| set << 1 | u64::from(front.is_watched())),
         };
         Self { shared, index, active, locked: 0, guards: Vec::new() }
     }
 
+    /// Returns whether no front has any watch.
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.active == 0

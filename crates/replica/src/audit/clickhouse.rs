@@ -34,6 +34,7 @@ pub(super) fn lines(
     parts.zip(&entries).filter_map(entry_line).collect()
 }
 
+/// Returns the one audit line of a failed request, or `None` if its operation is not audited.
 fn failure_line(
     request: &KeeperWrite<'_>,
     line: impl Fn(&'static str, bool) -> AuditLine,

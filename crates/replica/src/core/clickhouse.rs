@@ -21,8 +21,9 @@ impl Core {
         self.extensions.set_leader_features(self.leader_features());
     }
 
-    /// Publishes what the leader of a new role can execute. The fronts read these features when
-    /// they receive the new `Service`.
+    /// Stores which ClickHouse Keeper writes the leader supports, after this server's role has
+    /// changed. The fronts read the value when they are told to serve clients again. Logs a warning
+    /// if the leader lacks support.
     pub(super) fn update_leader_features(&self, tree: &Tree) {
         self.extensions.set_leader_features(self.leader_features());
         if self.extensions.offer(tree).restriction == Some(Restriction::Leader) {

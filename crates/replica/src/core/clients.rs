@@ -15,7 +15,8 @@ use oxkeeper_proto::{SessionId, Zxid, mutant};
 #[derive(Clone, Copy)]
 struct Attached {
     connection: ConnId,
-    /// The last logged zxid when the client connected.
+    /// The last logged zxid when the client connected. Only a later transaction from another server
+    /// shows that the client has left this connection.
     since: Zxid,
     /// The session timeout that this connection negotiated, milliseconds. For a resumed session it
     /// may differ from the timeout in the tree.
@@ -31,7 +32,9 @@ pub(super) struct Clients {
     /// Sessions heard from since the last report to the leader, with their timeouts in
     /// milliseconds.
     touched: HashMap<SessionId, i32>,
-    /// Sessions kept across an election whose connections have not yet been confirmed open.
+    /// Sessions whose clients stayed connected during an election, and whose fronts have not yet
+    /// confirmed that the connection is still open. Their writes wait for that confirmation,
+    /// because the client may have moved to another server meanwhile.
     unconfirmed: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
     written_elsewhere: HashSet<SessionId>,
@@ -102,7 +105,7 @@ impl Clients {
         old.map(|old| old.connection)
     }
 
-    /// Removes a closed connection.
+    /// Removes a closed connection. Does nothing if the session already has a newer connection.
     pub(super) fn detach(&mut self, session: SessionId, connection: ConnId) {
         if self.connection(session) == Some(connection) {
             self.remove(session);
@@ -143,7 +146,8 @@ impl Clients {
         self.written_elsewhere.remove(&session);
     }
 
-    /// Records that the leader accepted a write of the session from this server.
+    /// Records that the leader accepted a write of the session from this server. That shows that
+    /// the client uses this server, so an earlier write through another server no longer counts.
     #[inline]
     pub(super) fn record_local_write(&mut self, session: SessionId) {
         if !self.written_elsewhere.is_empty() {

@@ -21,6 +21,7 @@ pub(super) struct Cxids {
     resumed: HashSet<ConnId>,
     /// Whether the request that the core is handling now is being resubmitted to a new leader.
     is_resubmitted: bool,
+    /// The low `COUNTER_BITS` bits of the cxid that this server assigned last.
     counter: u32,
 }
 

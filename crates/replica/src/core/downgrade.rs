@@ -27,6 +27,7 @@ pub(super) enum Downgrade<'a> {
 }
 
 impl<'a> Downgrade<'a> {
+    /// Decides how a write must be changed so that ZooKeeper `version` can read its transaction.
     #[inline(never)]
     pub(super) fn of(version: ZooKeeperVersion, op: OpCode, body: &'a [u8]) -> Self {
         match op {
@@ -63,6 +64,8 @@ impl<'a> Downgrade<'a> {
 
             match kind {
                 _ if version.has_multi_part(kind) => {}
+                // `create` and `create2` have the same record, so only the opcode in the first four
+                // bytes of the part's header is replaced.
                 OpCode::CREATE2 => rewritten.to_mut()[start..start + 4]
                     .copy_from_slice(&OpCode::CREATE.0.to_be_bytes()),
                 _ => return Self::Unsupported,

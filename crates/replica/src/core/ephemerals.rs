@@ -10,7 +10,8 @@ use oxkeeper_proto::{SessionId, txn};
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
 
-/// The budget of a session whose limit is not enforced. No session can use it up.
+/// The initial budget if no limit is enforced. No session can use it up, but the usage can still be
+/// computed by subtracting the remaining bytes from it.
 const UNLIMITED_BYTES: usize = usize::MAX / 2;
 
 pub(super) struct EphemeralBudgets {
@@ -56,6 +57,7 @@ impl EphemeralBudgets {
         self.remaining_bytes.get(&session).copied().unwrap_or(self.initial_bytes())
     }
 
+    /// Stores a session's remaining budget, and notes the session if it has used 80 % of the limit.
     pub(super) fn set(&mut self, session: SessionId, remaining_bytes: usize) {
         let Some(limit) = self.reported_limit else { return };
         self.remaining_bytes.insert(session, remaining_bytes);
@@ -64,6 +66,8 @@ impl EphemeralBudgets {
         }
     }
 
+    /// Returns bytes to a session's budget, after another session has deleted one of its ephemeral
+    /// znodes.
     pub(super) fn refund(&mut self, session: SessionId, bytes: usize) {
         if let Some(remaining_bytes) = self.remaining_bytes.get_mut(&session) {
             *remaining_bytes += bytes;

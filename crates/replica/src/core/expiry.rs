@@ -21,7 +21,8 @@ use oxkeeper_zab::lease::MIN_RESPONSE_WINDOW_MS;
 use oxkeeper_zab::{Peer, Sid};
 use std::collections::VecDeque;
 
-/// Fixed cost of expiring a session, in znodes. Most of it is the log message.
+/// The work of expiring a session without ephemerals, in the unit "one changed znode". Most of it
+/// is writing the log message.
 pub(super) const EXPIRY_WORK: usize = 8;
 
 /// The unprocessed part of a learner's report of active sessions.
@@ -43,12 +44,15 @@ pub(super) struct Expiry {
     window: InFlightWindow,
     /// Whether the last slice left work, so that the timer must be checked after each input.
     has_more: bool,
-    /// When a quorum had last confirmed this leader, as of the last tick. `None` without leases.
+    /// The time at which a quorum last confirmed this leader, in monotonic milliseconds. It is
+    /// updated at each tick, and is `None` if leases are not in use.
     confirmed_ms: Option<u64>,
 }
 
 impl Expiry {
-    /// Returns the latest deadline at which sessions may expire (`no-expiry-without-quorum`).
+    /// Returns the latest session deadline that may be enforced (`no-expiry-without-quorum`). Once
+    /// the leader's last confirmation by a quorum is `MIN_RESPONSE_WINDOW_MS` old, servers may stop
+    /// answering their clients. A session with a later deadline may be silent only for that reason.
     fn max_deadline_ms(&self) -> u64 {
         self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + MIN_RESPONSE_WINDOW_MS)
     }
@@ -115,7 +119,8 @@ impl SessionClock {
         now.mono_ms.min(self.input_watermark_ms)
     }
 
-    /// Records a pause that ends now. Returns the part of it that no earlier call has covered.
+    /// Records a process pause from `since_ms` until now. Returns its duration in milliseconds,
+    /// without any part that an earlier call has already counted.
     pub(super) fn record_pause(&mut self, now: Now, since_ms: u64) -> u64 {
         let covered_ms = std::mem::replace(&mut self.postponed_until_ms, now.mono_ms);
         now.mono_ms.saturating_sub(since_ms.max(covered_ms))
@@ -182,6 +187,8 @@ impl Core {
             _ => None,
         };
 
+        // A deadline after the watermark is not due yet, because a heartbeat may still be unread.
+        // An unprocessed report is due at once, so its arrival time, which is in the past, is used.
         let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
         deadlines
             .filter(|deadline_ms| *deadline_ms <= self.clock.input_watermark_ms)

@@ -56,21 +56,24 @@ enum Held {
 /// connections bounds its size.
 #[derive(Default)]
 pub(super) struct Failover {
-    /// How long clients are kept after a leader was last confirmed, milliseconds; 0: not at all.
+    /// How long clients stay connected without a leader, counted from the time when the last leader
+    /// was known to be active, milliseconds. With 0 they are disconnected when the role ends.
     limit_ms: u64,
     /// When all clients are disconnected unless a leader is found, in monotonic milliseconds.
     /// `Some` while clients wait for a leader.
     until_ms: Option<u64>,
-    /// How long clients are kept while no leader or election quorum is reachable.
+    /// How long clients stay connected while this server can reach neither a leader nor enough
+    /// voters to elect one, milliseconds.
     isolation_timeout_ms: u64,
-    /// Sessions by disconnect deadline. Used after a role without a lease, when a leader could
-    /// expire them before `until_ms`.
+    /// Sessions by the monotonic time at which their clients are disconnected. It is used only if
+    /// the last role had no lease, because a leader could then expire a session before `until_ms`.
     disconnect_deadlines: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
     /// Whether the requests in flight went through an observer master.
     used_observer_master: bool,
-    /// The last zxid passed to the tree.
+    /// The last committed zxid that was passed on to be applied. Clients may have seen it, so a
+    /// truncation of the log below it must disconnect them.
     committed: Zxid,
     /// Held requests to open or resume a session.
     session_requests: Vec<Input>,
@@ -126,7 +129,7 @@ impl Core {
         self.failover.disconnect_deadlines.entry(until_ms).or_default().push(session);
     }
 
-    /// Ends the wait for a leader without disconnecting anybody.
+    /// Cancels the deadline for finding a leader, so that no client is disconnected because of it.
     pub(super) fn stop_waiting(&mut self) {
         self.failover.until_ms = None;
     }
@@ -204,8 +207,8 @@ impl Core {
         let may_keep_clients = limit_ms > 0 && until_ms > now.mono_ms;
 
         match role {
-            // This role has ended before it served. Clients kept from an earlier one stay, with the
-            // deadlines that they have.
+            // The role ended before it began to serve clients. Clients that were kept from an
+            // earlier role stay connected, and their deadlines do not change.
             Role::Looking | Role::Elected(_) | Role::Rejoining if self.failover.keeps_clients() => {
                 // The Zab peer clears `prefer_diff` at UPTODATE, and `Role::Rejoining` begins after
                 // UPTODATE. Set it again, because a snapshot would disconnect the kept clients.
@@ -242,10 +245,13 @@ impl Core {
 
     /// Limits how long clients are kept after a role without a lease.
     ///
-    /// A new leader restarts each session's timeout, so a client may wait for two thirds of its
-    /// timeout if there is an election. But the old leader may still be active. It counts from the
-    /// session's last report, which may already be half a timeout old. So if no election is in
-    /// sight, the server waits for only a twelfth of the shortest timeout.
+    /// If there is an election, the new leader restarts each session's timeout. A client may then
+    /// stay connected for two thirds of its timeout, counted from `confirmed_ms`.
+    ///
+    /// If this server cannot reach enough voters for an election, the old leader may still be
+    /// active. That leader counts from the session's last report, which may already be half a
+    /// timeout old. So in this case the server waits for only a twelfth of the shortest session
+    /// timeout.
     fn set_deadlines_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
         for (session, connection_timeout_ms) in self.clients.sessions() {
             let Some(logged_ms) = tree.session_timeout_ms(session) else { continue };
@@ -307,6 +313,7 @@ impl Core {
     fn keep_requests(&mut self) {
         for entry in std::mem::take(&mut self.in_flight) {
             match (&entry.awaits, &entry.origin) {
+                // This entry has no origin, but a resumed connection waits for it, so it is kept.
                 (Awaits::EarlierWrites(_), _) => {}
                 (_, None) => {
                     // No local client waits for this entry. But if it upgrades a local session, it
@@ -541,15 +548,17 @@ impl Core {
         self.serve_as_learner(now, tree);
     }
 
-    /// Serves as a learner, now that the fate of every earlier request is known.
+    /// Begins to serve clients as a learner. The caller has established, for every request in
+    /// flight, that it is either committed here or never will be.
     pub(super) fn serve_as_learner(&mut self, now: Now, tree: &Tree) {
         self.role = Role::Learning(Learning::default());
         self.update_leader_features(tree);
         self.resume(now, tree);
     }
 
-    /// Begins a term. Kept clients are disconnected if one of their requests might still be
-    /// committed elsewhere (`resubmit-after-uptodate`).
+    /// Called when this server begins to work under a new leader. Disconnects the kept clients if
+    /// one of their requests might still be committed, because resubmitting that request could
+    /// execute it twice (`resubmit-after-uptodate`).
     pub(super) fn resolve_in_flight(&mut self) {
         if self.failover.until_ms.is_some() && !self.are_outcomes_known() {
             // The next report must still name their sessions. The clients were answered until now,
@@ -738,7 +747,9 @@ impl Core {
             "resubmit-after-uptodate: the failover is not over"
         );
         self.clients.confirm_open(session);
-        // `only-owner-writes`: a new leader knows no owner until a session's first write.
+        // `only-owner-writes`: on a new leader, no session has an owner until its first write. This
+        // is that write, so the connection moves from `clients` to the session tracker and becomes
+        // the owner.
         if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
             self.clients.remove(session);
             self.role.leading().sessions.attach(session, Some(Owner::Connection(connection)));

@@ -23,8 +23,8 @@ pub(super) enum Awaits {
     Refused(ErrorCode),
     /// Only the earlier entries. This is a `sync` that the leader has confirmed.
     Synced,
-    /// The earlier entries, which include writes from a previous connection of the session. Then
-    /// this connection, which has resumed the session, may read.
+    /// Only the earlier entries, which include writes from a previous connection of the session.
+    /// Once they are applied, the given connection, which has resumed the session, may read.
     EarlierWrites(ConnId),
 }
 
@@ -49,7 +49,8 @@ pub(super) struct InFlight {
     pub opened_session: Option<SessionId>,
     /// Session that this transaction closes.
     pub closes: Option<SessionId>,
-    /// Its reservation in the window that limits outstanding heavy writes or expiries.
+    /// The request's share of the limit on outstanding heavy writes or expiries (`scheduler.rs`).
+    /// Dropping it releases that share.
     pub reservation: Option<Box<Reservation>>,
 }
 

@@ -30,11 +30,13 @@ pub struct CoreOptions {
     /// The oldest ZooKeeper that must be able to read the transactions
     /// (`oxkeeper.compatibleWith`).
     pub compatible_with: Option<ZooKeeperVersion>,
-    /// Length of the longest transaction that every server can read, bytes (`jute.maxbuffer` and
-    /// its extra).
+    /// The maximum length of a transaction that every server can read, bytes. It is the sum of
+    /// `jute.maxbuffer` and its `extrasize`.
     pub max_length: i32,
-    /// If only `compatible_with` disables `close_session_txn`: the `max_length` that will limit a
-    /// session's ephemeral znodes once that option is removed. It is measured but not enforced.
+    /// Set if `close_session_txn` is off only because of `compatible_with`. When the operator
+    /// removes that option, closeSession transactions will list ephemeral paths and must fit into
+    /// this length. Until then the limit is not enforced, but a health check reports the sessions
+    /// that approach it.
     pub deferred_close_session_length: Option<i32>,
     /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
@@ -122,11 +124,12 @@ pub enum Input {
         /// Last applied zxid.
         through: Zxid,
     },
-    /// After this transaction the tree's digest differs from the one that the leader has announced.
+    /// After this transaction, the tree's digest differs from the digest that the leader logged
+    /// with it.
     Diverged {
         /// Transaction with the digest.
         zxid: Zxid,
-        /// The tree's digest minus the announced one.
+        /// The tree's digest minus the leader's digest.
         by: u64,
     },
     /// [`Core::next_timer_ms`](super::Core::next_timer_ms) is due. A tick is harmless at any other
@@ -176,8 +179,8 @@ pub enum Input {
         /// Id of the quorum connection.
         link: LinkId,
     },
-    /// A part of a snapshot has arrived, or a part of a catch-up was sent: the link is
-    /// alive.
+    /// A part of a snapshot was received, or a part of a learner's synchronisation data was sent.
+    /// This shows that the link is alive during a long transfer.
     Progress {
         /// Id of the quorum connection.
         link: LinkId,
@@ -188,8 +191,8 @@ pub enum Input {
         /// Beginning of the pause, in monotonic milliseconds.
         since_ms: u64,
     },
-    /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps
-    /// but barriers are skipped up to [`DiskStep::Resume`].
+    /// The log could not be truncated as the leader asked, and the files are unchanged. Until
+    /// [`DiskStep::Resume`], the storage layer skips all further steps except barriers.
     TruncateRefused,
     /// A disk step must wait for an operator. The role ends, and the server takes part in no
     /// election until the step is done.
@@ -216,7 +219,8 @@ pub enum Input {
     },
     /// Whether this server is about to stop or reload, and must not be named as a successor.
     Stopping(bool),
-    /// The oracle of an ensemble of two was read.
+    /// The oracle file (`oraclePath`) was read. In an ensemble of two servers, it decides whether
+    /// this server may continue without the other.
     Oracle {
         /// The oracle's answer; `None` if it could not be read.
         answer: Option<bool>,
@@ -285,7 +289,7 @@ pub struct CoreCounts {
     pub kept: u64,
     /// Requests that were resubmitted to another leader.
     pub resubmitted: u64,
-    /// Client inputs that the scheduler for heavy writes has delayed.
+    /// Client inputs that waited in the scheduler for heavy writes.
     pub delayed: u64,
     /// Changes of nodes prepared.
     pub changes_queued: u64,

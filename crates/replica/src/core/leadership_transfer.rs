@@ -42,8 +42,11 @@ impl Core {
         None
     }
 
-    /// Like [`Self::defer_during_transfer`], for requests from learners. One may arrive just as the
-    /// transfer is aborted, and must not overtake those that are still queued.
+    /// Like [`Self::defer_during_transfer`], for requests from learners.
+    ///
+    /// A request is also queued just after an aborted transfer, while older requests are still
+    /// queued, so that it does not overtake them. A report of active sessions needs no transaction,
+    /// and is never queued.
     pub(super) fn defer_learner_during_transfer(
         &mut self,
         request: LearnerRequest,
@@ -65,8 +68,8 @@ impl Core {
         for held in std::mem::take(&mut self.held) {
             match held {
                 Held::Own(input) => self.handle_now(now, tree, input),
-                // The learner sends its requests to the next leader. This one must not execute
-                // them, too.
+                // Handle a learner's request only if this server still leads. Otherwise the learner
+                // resubmits the request to the next leader, and it would be executed twice.
                 Held::Learner(request) if matches!(self.role, Role::Leading(_)) => {
                     self.learner_request(now, tree, request)
                 }

@@ -81,6 +81,8 @@ impl Core {
         let mut sessions = SessionTracker::new(self.options.tick_ms);
         for (session, timeout_ms) in tree.sessions() {
             sessions.open(now.mono_ms, session, timeout_ms, None);
+            // The timeout may have to start later than now, if an observer without a lease can
+            // still be serving the client under the old leader.
             let from_ms =
                 self.zab.session_timer_start_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
             sessions.defer(session, sessions.deadline(from_ms, timeout_ms));
@@ -90,6 +92,8 @@ impl Core {
         for (session, timeout_ms) in self.clients.sessions() {
             sessions.touch_kept(now.mono_ms, session, timeout_ms);
         }
+        // Discard the touches that were collected for a report: this server is now the leader, and
+        // has just restarted all timeouts.
         self.clients.take_touched();
 
         debug_assert!(
@@ -484,7 +488,8 @@ impl Core {
     ) {
         let ClientWrite { session, cxid, .. } = *write;
 
-        // Declared here, because `write` may come to refer to them.
+        // If the request is downgraded below, `write` is redirected to `equivalent`, which borrows
+        // `rewritten_body`. So both must outlive the `if`.
         let equivalent;
         let rewritten_body;
         let mut write = write;
@@ -691,9 +696,9 @@ impl Core {
         owner.or_else(|| self.clients.remove(session))
     }
 
-    /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
-    /// with an error. A withdrawn createSession closes its connection, and the session of a
-    /// withdrawn closeSession stays valid.
+    /// Withdraws all proposals from the zxid `from` on, because the log has no space for them.
+    /// Their clients get an error. If a createSession is withdrawn, its connection is closed. If a
+    /// closeSession is withdrawn, its session stays valid.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
@@ -723,6 +728,8 @@ impl Core {
     }
 
     pub(super) fn accept_writes_again(&mut self) {
+        // `mem::take` clears the flag and returns its old value, so the message is logged only if
+        // writes were being rejected.
         if let Role::Leading(leader) = &mut self.role
             && std::mem::take(&mut leader.is_disk_full)
         {

@@ -117,6 +117,8 @@ impl Core {
             return self.reply_session_expired(connection);
         }
         self.clients.touch(session, timeout_ms);
+        // The client has connected again since this request, so only its newest connection gets the
+        // session.
         if has_newer_connection {
             return self.close(connection);
         }
@@ -166,8 +168,8 @@ impl Core {
 
 /// Writes.
 impl Core {
-    /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would
-    /// crash a Java leader.
+    /// Forwards a write to the leader. A write that cannot be decoded is rejected here instead,
+    /// because it would crash a ZooKeeper leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         debug_assert!(
             !self.must_wait(&write),
@@ -287,6 +289,8 @@ impl Core {
             // closed.
             close = close.or(origin.as_ref().map(|origin| origin.connection)).or(attached);
         } else if is_upgrade && header.kind == OpCode::ERROR.0 {
+            // The leader has rejected the upgrade of a local session. The session is now neither
+            // local nor global, so its connection is closed.
             close = self.clients.remove(session);
         }
 
@@ -327,6 +331,8 @@ fn is_session_moved(op: OpCode, payload: &[u8]) -> bool {
     let error = if op == OpCode::ERROR {
         r.int()
     } else if op == OpCode::MULTI {
+        // A multi begins with the number of its parts. Each part has its type, its length and its
+        // record, and the record of an error is the error code.
         r.int().and_then(|_parts| {
             let is_error = r.int()? == OpCode::ERROR.0;
             let _length = r.int()?;

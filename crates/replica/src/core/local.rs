@@ -74,6 +74,7 @@ impl Core {
         let session = origin.session;
         let Some(local) = self.local.get(session) else { return Some(origin) };
         let connection = local.connection();
+        // If the session is upgraded, it is logged with the timeout of its current connection.
         let timeout_ms = local.resumed_ms;
 
         if op == OpCode::CLOSE_SESSION {
@@ -156,6 +157,7 @@ impl Core {
     /// Expires one slice of the timed-out local sessions.
     pub(super) fn expire_local(&mut self, now: Now) {
         let through_ms = self.clock.expires_through_ms(now);
+        // A slice is measured in units of work, and each expiry costs `EXPIRY_WORK` of them.
         for _ in 0..self.slices.slice.div_ceil(EXPIRY_WORK) {
             let Some((session, timeout_ms)) = self.local.next_expired(through_ms) else { return };
             self.counts.expired += 1;

@@ -91,7 +91,8 @@ pub struct Core {
     schemes: Arc<Schemes>,
     zab: Peer,
     role: Role,
-    /// Clients of a learner, and on a leader those kept across its election.
+    /// The connections of global sessions on a learner. On a leader, it holds only the clients that
+    /// stayed connected during the election and have not written since.
     clients: Clients,
     failover: Failover,
     cxids: Cxids,
@@ -111,7 +112,8 @@ pub struct Core {
     slices: SliceLimits,
     scheduler: WriteScheduler,
     clock: SessionClock,
-    /// [`Core::work`], without the part that the current leader's preparer counts.
+    /// The work done since startup, except that of the current leader's `Preparer`, which has its
+    /// own counter. [`Core::work`] returns the sum.
     work: u64,
     /// Writes that have exceeded a quota. They are stored here so that they survive the end of a
     /// term.
@@ -260,7 +262,8 @@ impl Core {
         &self.zab
     }
 
-    /// Resets the sizes of proposals, as `srst` does: see [`oxkeeper_zab::LeaderView`].
+    /// Resets the statistics about proposal sizes in [`oxkeeper_zab::LeaderView`], for the
+    /// four-letter command `srst`.
     pub fn reset_proposal_sizes(&mut self) {
         self.zab.reset_proposal_sizes();
     }
@@ -284,8 +287,9 @@ impl Core {
             .min()
     }
 
-    /// Returns when [`Input::Tick`] is due for sessions that expire or for writes that wait for
-    /// their turn. Any input may make that a time in the past.
+    /// Returns when [`Input::Tick`] is due for a session expiry or for a write that the scheduler
+    /// has queued, in monotonic milliseconds. After any input, the result may be in the past, which
+    /// means that a tick is due at once.
     pub fn next_work_ms(&self) -> Option<u64> {
         self.next_expiry_ms().into_iter().chain(self.next_scheduled_ms()).min()
     }
@@ -303,8 +307,9 @@ impl Core {
         self.work + self.role.leader().map_or(0, |leader| leader.preparer.work())
     }
 
-    /// Returns the next action for the caller. Syncs that were handled since the last call share
-    /// their PINGs.
+    /// Returns the next action for the caller. The PINGs that confirm `sync` requests are produced
+    /// last, when no other output is left, so that one round of PINGs serves all syncs since the
+    /// previous call.
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front().or_else(|| self.zab.poll_sync_ping().map(Output::Peer))

@@ -150,8 +150,9 @@ impl Preparer {
 
 /// Transactions. Each method returns the payload, which the caller must propose.
 impl Preparer {
-    /// Returns the transaction of a write, or one with the error if the write is refused. `None`
-    /// for [`Undecodable::Early`].
+    /// Returns the transaction of a write, with the plan for applying it if there is one. A
+    /// rejected write becomes an error transaction. Returns `None` if the body cannot be decoded
+    /// and the error needs no transaction ([`Undecodable::Early`]).
     #[inline(always)]
     pub(super) fn write(
         &mut self,
@@ -234,6 +235,7 @@ impl Preparer {
     pub(super) fn close_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
         self.begin(next, OpCode::CLOSE_SESSION);
         let list_bytes = self.budgets.limit();
+        // This transaction creates no ephemeral znode, so it gets an ephemeral budget of 0.
         self.prepare_context(next, tree, &mut 0).close_session(next.session, list_bytes);
         self.finish(next, usize::MAX).expect("without a limit")
     }

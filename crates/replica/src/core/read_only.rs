@@ -16,8 +16,9 @@ impl Core {
     pub(super) fn update_read_only(&mut self, now: Now, tree: &Tree) {
         let Some(after_ms) = self.options.read_only_after_ms else { return };
 
-        // Entering read-only mode disconnects the kept clients. So do not enter it during a silent
-        // outage, which may end at any moment.
+        // Read-only mode would disconnect the clients that were kept during the election. So it is
+        // postponed while the leader has merely fallen silent and the outage may still end in time
+        // for those clients.
         let keeps_clients = self.clients.len() > 0 && self.zab.is_in_silent_outage(now.mono_ms);
         if !self.zab.is_looking() || keeps_clients {
             self.read_only_at_ms = None;

@@ -21,6 +21,8 @@ impl Core {
     ) {
         self.mark_resumed(connection);
 
+        // An earlier write of the session may still be in flight, or be committed but not yet
+        // applied. The second case is assumed whenever the tree is behind the commits.
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
         let may_have_writes = last.is_some() || tree.last_zxid() < self.zab.last_committed();
         let waits = may_have_writes && !mutant!(ReturnNotAwaited);
@@ -28,6 +30,7 @@ impl Core {
         self.outputs.push_back(Output::Front { front: connection.front, item });
 
         match last {
+            // Let the client read as soon as the session's last request in flight is answered.
             Some(at) if waits => self
                 .in_flight
                 .insert(at + 1, InFlight::new(session, Awaits::EarlierWrites(connection))),

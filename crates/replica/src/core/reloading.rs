@@ -135,6 +135,8 @@ impl Core {
         connection.is_superseded = self.clients.is_superseded(session);
         connection.is_resumed = self.cxids.is_resumed(id);
 
+        // Only a global session in an ensemble needs a deadline, because another server can expire
+        // it while this one reloads.
         if let (Serving::Member(serving_state), None) = (state.serving, self.local.get(session)) {
             let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
             connection.deadline_ms = deadline_ms(serving_state, state.stopped_ms, timeout_ms)
@@ -199,7 +201,8 @@ impl Core {
         }
 
         if state.serving != Serving::Standalone {
-            // The initial service of a new core would make the fronts close the connections.
+            // A new core has already queued a `Service` that says that it serves no clients. The
+            // fronts would then close the imported connections, so that output is replaced.
             self.outputs.replace_service(service);
         }
         self.restore_sessions(now, tree, &state.sessions);
@@ -264,7 +267,7 @@ impl Core {
         is_known && now.mono_ms < connection.deadline_ms
     }
 
-    /// Lets a connection write for its session.
+    /// Attaches an imported connection to its session, so that the connection may write.
     pub(crate) fn adopt(&mut self, state: &State, id: ConnId, connection: &Connection) {
         let Connection { session, timeout_ms, .. } = *connection;
         if connection.is_resumed {
@@ -280,6 +283,8 @@ impl Core {
                 // The first report names all kept sessions, as after an election.
                 self.clients.touch(session, timeout_ms);
                 self.clients.restore_superseded(session, connection.is_superseded);
+                // With a lease, the front closes the connection in time. Without one (`UNLIMITED`),
+                // the core has to enforce the deadline.
                 if serving_state.base_ms == UNLIMITED {
                     self.set_disconnect_deadline(session, connection.deadline_ms);
                 }

@@ -35,9 +35,11 @@ pub(super) struct Leader {
     /// Global sessions that were closed in this term, if local sessions are enabled.
     pub recently_closed: RecentlyClosed,
     pub expiry: Expiry,
-    /// Answers that wait until a quorum has confirmed this leader, in order.
+    /// "Session expired" replies that wait until a quorum has confirmed that this server still
+    /// leads, oldest first. A replaced leader must not report a session of its successor as
+    /// expired.
     pub expired_replies: VecDeque<PendingExpiredReply>,
-    /// Reusable buffer for the commits of one sync of the log.
+    /// Reusable buffer for the transactions, as (zxid, payload), that one fsync of the log commits.
     pub committed: VecDeque<(Zxid, Bytes)>,
     /// Whether writes are rejected because the log has no space. Only a standalone server sets
     /// this. An ensemble member cannot withdraw proposals, so it waits for space instead.

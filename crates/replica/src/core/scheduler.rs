@@ -49,7 +49,8 @@ impl SliceLimits {
 /// parts in a body.
 const MIN_PART_BYTES: usize = 19;
 
-/// The weight of the transactions in flight that count against a limit.
+/// The total weight of the unanswered heavy writes, or of the uncommitted expiries. It is compared
+/// with [`SliceLimits::window`].
 #[derive(Default)]
 pub(super) struct InFlightWindow(Arc<AtomicUsize>);
 
@@ -118,7 +119,9 @@ impl WriteScheduler {
 }
 
 impl Core {
-    /// A cheap filter that returns whether an input must go through [`Core::admit`].
+    /// A cheap filter that returns whether an input must go through [`Core::admit`]. That is so if
+    /// the input may be heavy, judged by its opcode and length, or may have to wait behind queued
+    /// inputs of its connection.
     #[inline]
     pub(super) fn needs_scheduling(&self, input: &Input) -> bool {
         match input {
@@ -130,6 +133,7 @@ impl Core {
                         WriteCost::Ephemerals | WriteCost::KeeperParts => true,
                     }
             }
+            // This input submits the writes that were held during an election, which may be heavy.
             Input::StillOpen { .. } => true,
             Input::Detach { .. } => self.scheduler.count > 0,
             _ => false,
@@ -146,11 +150,14 @@ impl Core {
         };
 
         let scheduler = &self.scheduler;
+        // An input can run at once only if its connection has no queued inputs to overtake.
         if scheduler.count == 0 || !scheduler.waiting.contains_key(&connection) {
             let weight = self.weight(tree, &input);
             if weight < self.slices.heavy || !self.accepts_writes() {
                 return self.handle_now(now, tree, input);
             }
+            // A heavy write also runs at once if no other connection waits, and neither the slice
+            // nor the window is used up.
             if scheduler.count == 0 && scheduler.spent < self.slices.slice && self.has_room() {
                 return self.handle_heavy(now, tree, input, weight);
             }
@@ -201,6 +208,8 @@ impl Core {
         matches!(self.role, Role::Leading(_) | Role::Learning(_))
     }
 
+    /// Returns whether another heavy write may start: the window is not full, and no leadership
+    /// transfer has stopped the proposals.
     fn has_room(&self) -> bool {
         self.scheduler.window.weight() < self.slices.window && !self.zab.is_draining()
     }
@@ -219,14 +228,16 @@ impl Core {
         self.finish_input(now, tree);
     }
 
-    /// Drops the pending changes that the tree has by now. [`Input::Applied`] may come only after
-    /// several transactions, which is too late for large ones.
+    /// Removes the leader's pending changes that are already applied to the tree.
+    /// [`Input::Applied`] does the same, but may arrive only after several transactions, and the
+    /// changes of heavy ones would pile up until then.
     pub(super) fn drop_applied_changes(&mut self, tree: &Tree) {
         if let Role::Leading(leader) = &mut self.role {
             leader.preparer.applied(tree.last_zxid());
         }
     }
 
+    /// Estimates the work of an input, in znodes.
     fn weight(&self, tree: &Tree, input: &Input) -> usize {
         let write_weight = |write: &Write| {
             let length_weight = write.body.len() / BYTES_PER_ZNODE;

@@ -81,6 +81,8 @@ impl Core {
                 self.learner_request(now, tree, LearnerRequest::Forwarded(request));
             }
             ClientEvent::Touched { from, sessions } => match &self.role {
+                // This follower is an observer master. It includes the observer's sessions in its
+                // own next report to the leader.
                 Role::Learning(_) | Role::Rejoining => {
                     for (session, timeout_ms) in sessions {
                         self.clients.touch(session, timeout_ms);
@@ -107,9 +109,12 @@ impl Core {
             ClientEvent::SyncDone { ticket: leading::EXPIRED_REPLY_SYNC } => {
                 self.send_expired_reply()
             }
+            // This answers the `sync` that `become_learner` sent to learn the outcome of the
+            // requests in flight.
             ClientEvent::Synced if matches!(self.role, Role::Rejoining) => {
                 self.serve_as_learner(now, tree)
             }
+            // Syncs complete in order, so this is the oldest `sync` of a client.
             ClientEvent::Synced | ClientEvent::SyncDone { .. } => {
                 if let Some(sync) =
                     self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync))

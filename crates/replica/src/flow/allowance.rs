@@ -24,7 +24,8 @@ const REPORT_FRACTION: usize = 512;
 /// The reservations of one front.
 pub(super) struct Allowance {
     reserved_bytes: usize,
-    /// This front's part of [`Budget::reserved_bytes`].
+    /// The value of `reserved_bytes` that this front last added to the server-wide
+    /// [`Budget::reserved_bytes`].
     reported_bytes: usize,
     max_server_bytes: usize,
 }
@@ -48,6 +49,8 @@ impl Allowance {
     pub(super) fn has_room(&self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
         let connection_bytes = held_bytes + bytes;
         let front_bytes = self.reserved_bytes + bytes;
+        // The server-wide counter may be out of date for this front, so replace this front's
+        // reported part with its exact value.
         let server_bytes = budget.reserved_bytes.load(Relaxed) - self.reported_bytes + front_bytes;
 
         connection_bytes <= MAX_CONNECTION_BYTES
@@ -70,6 +73,8 @@ impl Allowance {
         self.reserved_bytes = bytes;
 
         if bytes.abs_diff(self.reported_bytes) > self.max_server_bytes / REPORT_FRACTION {
+            // If the reservations have shrunk, the difference wraps around, and adding it
+            // subtracts.
             budget.reserved_bytes.fetch_add(bytes.wrapping_sub(self.reported_bytes), Relaxed);
             self.reported_bytes = bytes;
         }
@@ -97,7 +102,8 @@ impl Reservations {
         self.queued_bytes += bytes;
     }
 
-    /// Records that the queued reads go to the core with this write.
+    /// Records that the queued reads go to the core together with the write number `write`. The
+    /// writes of a connection are numbered from 1.
     pub(super) fn submit(&mut self, write: u64) {
         self.submitted.push_back((write, std::mem::take(&mut self.queued_bytes)));
     }

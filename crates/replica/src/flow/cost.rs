@@ -13,8 +13,9 @@ use oxkeeper_tree::Tree;
 const UNKNOWN_BYTES: usize = 1 << 30;
 /// A longer multiRead is not decoded for an estimate, and counts as `UNKNOWN_BYTES`.
 const MAX_DECODED_BYTES: usize = 256 << 10;
-/// A longer SetWatches must be registered in parts, which only a front can do. It counts as
-/// `UNKNOWN_BYTES`, so that it gets no reservation and is not passed to the core.
+/// A SetWatches above this length must be registered in several steps, which the front can do but
+/// the core cannot. Its reply is therefore estimated as `UNKNOWN_BYTES`. No memory can be reserved
+/// for that size, so the request stays with the front.
 const MAX_WATCHES_BYTES: usize = 64 << 10;
 /// Upper bound for what a reply, or a part of one, has besides its payload: a header and a Stat.
 const REPLY_OVERHEAD_BYTES: usize = 96;
@@ -101,7 +102,8 @@ impl ReplyPayload {
         let Some(OpKind::Read(kind)) = op.kind() else { return Self::None };
         match kind {
             ReadKind::GetData => Self::Data,
-            // A filter may shorten the reply, and not the work for it.
+            // A filtered list is estimated like a full one, because the server visits every child
+            // even if the reply omits some.
             ReadKind::GetChildren | ReadKind::GetChildren2 | ReadKind::FilteredList => {
                 Self::Children
             }
@@ -142,7 +144,8 @@ pub(super) fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
     12 + scheme.len() + id.len()
 }
 
-/// Returns about how long the reply to a read is after the writes before it.
+/// Estimates the size of the reply to a queued read, including what the connection's earlier, still
+/// unapplied writes may add to it.
 #[inline]
 pub(super) fn queued_reply_bytes(
     tree: &Tree,
@@ -185,6 +188,7 @@ pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u
             // Count all ephemerals of the session, because the server visits all of them whatever
             // the requested prefix.
             let (count, path_bytes) = tree.ephemeral_count_and_bytes(session);
+            // Each path has a 4-byte length field.
             4 * count + path_bytes
         }
         // Each path may cause an event, which is several times as long as a short path.

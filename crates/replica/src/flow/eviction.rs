@@ -21,9 +21,11 @@ use super::output::Retained;
 use crate::limits::{Budget, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Every connection may retain this much, such as one TLS record.
+/// A connection whose output retains at most this much memory is never evicted. That leaves room
+/// for one TLS record, for example.
 const EXEMPT_BYTES: usize = 32 << 10;
-/// From twice the budget on, the threshold is halved in each such interval.
+/// While usage is above twice the budget, the rank from which connections are closed is halved once
+/// per this interval.
 pub(super) const URGENT_INTERVAL_MS: u64 = 10;
 /// A client keeps up if it has read within this time, and its backlog has not grown.
 const READING_MS: u64 = 1500;
@@ -90,6 +92,7 @@ pub(super) struct Stall {
     grown_ms: Option<u64>,
     /// Whether the socket refused output at the last attempt.
     is_blocked: bool,
+    /// Whether the socket has refused output at any time during this stall.
     was_blocked: bool,
     pending_bytes: usize,
 }
@@ -108,6 +111,7 @@ impl Stall {
     }
 
     pub(super) fn update(&mut self, now_ms: u64, pending_bytes: usize, is_blocked: bool) {
+        // True if the previous backlog was at least `BACKLOG_BYTES` and the new one is larger.
         if (BACKLOG_BYTES..pending_bytes).contains(&self.pending_bytes) {
             self.grown_ms = Some(now_ms);
         }
@@ -159,7 +163,8 @@ impl Stall {
     }
 }
 
-/// The limits of one review over the budget.
+/// The thresholds by which one review chooses the connections to close while the budget is
+/// exceeded.
 pub(super) struct EvictionPolicy<'a> {
     now_ms: u64,
     exempt_bytes: usize,
@@ -181,12 +186,15 @@ impl<'a> EvictionPolicy<'a> {
             min_share_bytes: budget.account.capped_bytes()
                 / budget.stalled.load(Relaxed).max(1)
                 / 2,
+            // The threshold starts at half the budget, and is halved in each urgent interval.
             min_rank: urgent_since_ms
                 .map(|since_ms| budget.max_bytes() >> halvings(since_ms).min(31)),
         }
     }
 
-    /// Returns the rank of a connection that has to be closed, and the reason.
+    /// Decides whether a connection must be closed, and if so returns its rank and the reason.
+    /// `event_bytes` is the part of its backlog that consists of watch events. `retained` computes
+    /// the memory that its output retains, and is called only if needed.
     pub(super) fn evaluate(
         &self,
         stall: &Stall,
@@ -203,6 +211,9 @@ impl<'a> EvictionPolicy<'a> {
         let max_pause_ms = (timeout_ms / 3).max(READING_MS);
         let lags = is_growing || idle_ms >= max_pause_ms;
 
+        // A stalled client is closed whatever its rank. Any other client is closed only from twice
+        // the budget on, when `min_rank` is set. If the socket is not full, the server itself
+        // causes the backlog, and first gets `SERVER_BACKLOG_MS` to send it.
         let (min_rank, mut reason) =
             if stall.is_blocked && idle_ms >= grace_ms(timeout_ms).max(READING_MS) {
                 (0, Eviction::Stalled)
@@ -215,7 +226,10 @@ impl<'a> EvictionPolicy<'a> {
             return None;
         }
 
-        // A few events behind a long reply do not make its reader a lagging watcher.
+        // A client that steadily reads a backlog of mostly replies is closed only above the higher
+        // reader ceiling, because such a backlog ends by itself. A few watch events behind a long
+        // reply do not change that. A client that has proven that it reads may pause for longer and
+        // still count as steady.
         let Retained { total_bytes, share_bytes } = retained();
         let reads_replies = event_bytes <= BACKLOG_BYTES.min(total_bytes / 2);
         let is_steady = idle_ms < if stall.has_read() { max_pause_ms } else { READING_MS };

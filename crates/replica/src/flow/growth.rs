@@ -16,9 +16,10 @@ use oxkeeper_proto::records::Acl;
 use oxkeeper_proto::{OpCode, OpKind, Reader};
 use std::hash::BuildHasher as _;
 
-/// All writes are tracked once the untracked ones add this much to an estimate.
+/// If untracked writes add this much to the estimate for a read, the estimate is too coarse, and
+/// the connection's next writes are all tracked.
 const MAX_UNTRACKED_BYTES: usize = 4 << 10;
-/// Tracking all writes ends after this many writes without a read between them.
+/// For how many writes that tracking lasts. Each further read restarts the count.
 const TRACKED_WRITES: u64 = 4096;
 /// Bytes that a list entry has besides the requested name: a 4-byte length, and the 10 digits that
 /// a sequential create appends.
@@ -64,6 +65,7 @@ impl Growth {
             return self.track(write, last_answered);
         }
 
+        // All earlier untracked writes are answered, so their sizes no longer matter.
         if self.last_untracked <= last_answered {
             self.max_untracked_bytes = 0;
             self.max_name_bytes = 0;
@@ -108,6 +110,7 @@ impl Growth {
     /// Decides whether to track the next writes, given [`Forecast::untracked_bytes`] of a read.
     #[inline]
     pub(super) fn record_read(&mut self, last_submitted: u64, untracked_bytes: usize) {
+        // Start tracking if the estimate was too coarse, or extend tracking that is still active.
         if untracked_bytes >= MAX_UNTRACKED_BYTES || last_submitted < self.tracked_until {
             self.tracked_until = last_submitted + TRACKED_WRITES;
         }
@@ -186,6 +189,8 @@ impl TrackedWrites {
         self.znodes.get(&self.hasher.hash_one(path)).copied()
     }
 
+    /// Records the last answered write. Once the table is three quarters full, also removes the
+    /// znodes whose writes are all answered.
     fn remove_answered(&mut self, last_answered: u64) {
         self.last_answered = last_answered;
 
@@ -250,6 +255,7 @@ impl TrackedWrites {
     }
 
     fn set_acl(&mut self, write: SubmittedWrite<'_>, path: &str, acl: Option<&[Acl<'_>]>) {
+        // Start with the size of the identities that may replace `auth` entries in the ACL.
         let mut bytes = write.heavy_bytes.saturating_sub(write.body.len());
         for entry in acl.unwrap_or_default() {
             let scheme = entry.id.scheme.as_deref().unwrap_or_default();

@@ -23,7 +23,8 @@ pub(super) struct Liveness {
     confirmed_ms: u64,
     /// When bytes last arrived, old or not.
     received_ms: u64,
-    /// Set while arriving bytes may be old: the time at which the server will have caught up.
+    /// `Some` while arriving bytes may be old. The value is the monotonic time by which the server
+    /// will have read everything that the sockets had buffered.
     behind_until_ms: Option<u64>,
     /// Bytes received since the client was last confirmed alive.
     old_bytes: usize,
@@ -68,8 +69,9 @@ impl Liveness {
         now_ms < self.throttled_ms + timeout_ms / 3
     }
 
-    /// Returns whether the connection has to be closed, so that a live client proves itself by
-    /// reconnecting.
+    /// Returns whether a throttled client has given no proof for a whole session timeout that it
+    /// still runs. Its connection is then closed. A live client reconnects, and the session of a
+    /// frozen one expires.
     pub(super) fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
         now_ms >= self.confirmed_ms + timeout_ms && self.is_throttled(now_ms, timeout_ms)
     }

@@ -103,7 +103,8 @@ struct ConnectionFlow {
     /// The sending progress. It exists from the first time that output has to wait until all is
     /// sent.
     stall: Option<Box<Stall>>,
-    /// How much of the pending output is watch events. Replies count as if they were sent first.
+    /// How many bytes of the pending output are watch events. This is an upper bound: after a
+    /// partial send, the sent bytes are assumed to have been replies as far as possible.
     event_bytes: usize,
     /// Whether the slot is in [`ReviewSchedule`]. A closed connection's slot stays there until the
     /// next review, so the next connection in the slot inherits this flag.
@@ -124,7 +125,8 @@ pub struct FlowControl {
     runnable: Vec<u32>,
     /// Time, slot and generation of the connections that wait for a rate limit or for memory.
     timers: BinaryHeap<Reverse<(u64, u32, u32)>>,
-    /// The sum of [`Pipeline::reserved_bytes`].
+    /// The memory that this front has reserved for replies to reads between writes: the sum of
+    /// [`Pipeline::reserved_bytes`] over all connections.
     allowance: Allowance,
     pressure: Pressure,
     /// A connection with more unsent bytes than this is not read. It depends on `pressure`.
@@ -258,7 +260,8 @@ impl FlowControl {
         self.timers.peek().map_or(u64::MAX, |&Reverse((at_ms, _slot, _generation))| at_ms)
     }
 
-    /// Returns a connection whose timer has fired, so that it may have a backlog again.
+    /// Returns the slot of a connection whose wait for a rate limit or for memory is over, so that
+    /// its deferred requests can be tried again.
     #[inline]
     pub(crate) fn poll_timer(&mut self, now_ms: u64) -> Option<u32> {
         if self.timers.is_empty() { None } else { self.pop_timer(now_ms) }
@@ -330,6 +333,7 @@ impl FlowControl {
 
         let size: usize =
             (0..self.connections.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
+        // A check takes time in proportion to `size`, so skip calls in the same proportion.
         self.skipped_checks = size / 32;
     }
 }
@@ -358,6 +362,7 @@ impl FlowControl {
     }
 
     pub(crate) fn pause(&mut self, slot: u32) {
+        // A connection must be listed only once.
         if !std::mem::replace(&mut self.connections[slot as usize].is_paused, true) {
             self.paused.push(slot);
             self.reviews.add(slot, &mut self.connections[slot as usize]);
@@ -434,8 +439,9 @@ impl FlowControl {
         }
     }
 
-    /// Queues later reads as if behind a write, until [`Self::remove_barrier`]. `replies` is the
-    /// number of replies to reads that arrive before that.
+    /// Makes later reads of the connection wait, as if behind an unanswered write, until
+    /// [`Self::remove_barrier`]. `replies` is the number of read replies that will arrive through
+    /// the inbox before the barrier is removed.
     pub(crate) fn add_barrier(&mut self, slot: u32, replies: usize) {
         self.connections[slot as usize].pipeline.add_barrier(replies);
     }
@@ -484,8 +490,9 @@ impl FlowControl {
         pipeline.queue_read(read, is_reserved.then_some(bytes), waited);
     }
 
-    /// Counts what a connection has received of an incomplete ClickHouse multi-read; 0 if there is
-    /// none. The connection may have to wait before it is read again.
+    /// Charges the memory of a partly received ClickHouse multi-read. `bytes` is the size received
+    /// so far, or 0 if no such request is arriving. If all such requests together use too much
+    /// memory, the connection is not read until there is room.
     pub(crate) fn record_partial_request(&mut self, now_ms: u64, slot: u32, bytes: usize) {
         let flow = &mut self.connections[slot as usize];
         if bytes <= large_requests::EXEMPT_BYTES {
@@ -514,7 +521,8 @@ impl FlowControl {
         self.connections[slot as usize].pipeline.charge(bytes);
     }
 
-    /// Returns the length of a read's reply, if it may have to wait for memory.
+    /// Returns the estimated size of a read's reply if, under the current pressure, a reply of that
+    /// size may have to wait for memory. Returns `None` if the read can be answered at once.
     pub(crate) fn long_reply_bytes(
         &self,
         tree: &Tree,
@@ -532,7 +540,8 @@ impl FlowControl {
         Some(cost::reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
     }
 
-    /// Takes the first queued read and what it has waited for, unless it has to wait for memory.
+    /// Removes the first queued read, and returns it with the reason why it has waited. Returns
+    /// `None` if no read is queued, or if the read must wait for memory; a timer then retries it.
     pub(crate) fn next_queued_read(
         &mut self,
         now_ms: u64,
@@ -544,15 +553,19 @@ impl FlowControl {
         let budget = &self.limits.unsent;
 
         // A read waits for at most `max_wait_ms`, whatever the pressure. The client's pings are
-        // unread behind it, so a longer wait would make the client disconnect.
+        // unread behind it, so a longer wait would make the client disconnect. The wait counts from
+        // the read's arrival, or from the start of a large request if that is earlier.
         let started_ms = flow.large_request.as_ref().map_or(u64::MAX, |it| it.started_ms());
         let may_wait = now_ms < read.received_ms.min(started_ms) + client.max_wait_ms();
+        // Over the budget, the reply's size matters while the read may still wait. After that it
+        // matters only if memory is exhausted, in which case a huge reply closes the connection.
         let is_limited = self.pressure >= Pressure::Over && (may_wait || budget.is_exhausted());
 
         let estimate = || self.long_reply_bytes(tree, client.session, read.op, &read.body);
         let reply_bytes = if is_limited { flow.huge_reply_bytes.or_else(estimate) } else { None };
 
         let huge_reply_bytes = reply_bytes.filter(|bytes| *bytes > ORDINARY_REPLY_BYTES);
+        // A huge reply always waits. Any other long reply waits until the pacer admits it.
         let waits = huge_reply_bytes.is_some()
             || reply_bytes.is_some_and(|it| may_wait && !self.pacer.admit(budget, now_ms, it));
 
@@ -563,6 +576,7 @@ impl FlowControl {
         if !waits {
             return pipeline.pop_queued_read();
         }
+        // `sleep` returns true if the read was already waiting, and then has a timer.
         if !pipeline.sleep() {
             self.set_timer(client.slot, now_ms + MEMORY_RETRY_MS);
         }
@@ -650,7 +664,8 @@ impl FlowControl {
         self.reviews.add(slot, &mut self.connections[slot as usize]);
     }
 
-    /// Takes the first delayed request if it is due, and returns whether it has its tokens.
+    /// Removes the first delayed request if it is due. The flag is true if the request has already
+    /// taken its rate limit tokens, and false if the caller must still take them.
     pub(crate) fn next_delayed(
         &mut self,
         now_ms: u64,

@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 /// An empty tail keeps at most this much capacity for reuse.
 const KEPT_CAPACITY: usize = 4096;
-/// A tail of this length that has to wait becomes a piece. A long backlog is then freed bit by bit,
-/// and never copied to grow.
+/// An unsent tail of at least this length is turned into a piece. A long backlog thus consists of
+/// many pieces, each of which is freed once it is sent, instead of one buffer that is copied
+/// whenever it grows.
 const PIECE_BYTES: usize = 64 << 10;
 /// Maximum number of pieces in one system call.
 const MAX_SLICES: usize = 64;
@@ -28,8 +29,9 @@ pub struct OutputAccount {
     bytes: usize,
     /// The value of `bytes`, rounded down, that was last reported to `account`.
     reported_bytes: usize,
-    /// Rounds reports to about a thousandth of the budget, since each one writes to a cache line
-    /// that all reactors read.
+    /// A bit mask that rounds `bytes` down to a multiple of about a thousandth of the budget. Only
+    /// a change of the rounded value is reported, because each report writes to a cache line that
+    /// all reactors read.
     report_mask: usize,
 }
 
@@ -40,6 +42,7 @@ impl OutputAccount {
         Self { account: budget.account.clone(), bytes: 0, reported_bytes: 0, report_mask }
     }
 
+    /// Updates the server-wide account if the rounded size has changed since the last report.
     #[inline]
     pub(crate) fn report(&mut self) {
         let bytes = self.bytes & self.report_mask;
@@ -171,7 +174,8 @@ impl Output {
         self.tail.shrink_to(KEPT_CAPACITY);
     }
 
-    /// Charges the unsent bytes to the account, plus the `other_bytes` that the stream buffers.
+    /// Updates the account with the current size of the tail. `other_bytes` is output that the
+    /// stream holds in its own buffer, such as an encrypted TLS record, and is charged too.
     pub fn settle(&mut self, other_bytes: usize, account: &mut OutputAccount) {
         if self.tail.len() >= PIECE_BYTES {
             self.end_tail(account);
@@ -224,6 +228,8 @@ impl Output {
             }
         }
 
+        // Everything is sent. Release the charge and any memory that a backlog has left, but keep a
+        // small tail for the next reply.
         if self.charged_bytes > 0
             || self.tail.capacity() > KEPT_CAPACITY
             || self.pieces.capacity() > 0

@@ -95,8 +95,9 @@ impl Pipeline {
             || self.must_drain
     }
 
-    /// Returns whether a paused connection may be read again. Usage must have fallen to half of
-    /// each limit, so that the next frame does not pause the connection again.
+    /// Returns whether a paused connection may be read again. That is so if all its requests are
+    /// answered. While writes are still unanswered, usage must have fallen to half of each limit,
+    /// so that the next frame does not pause the connection again.
     pub(super) fn may_resume(&self, max_requests: usize) -> bool {
         self.len() == 0
             || (self.writes > 0
@@ -188,12 +189,15 @@ impl Pipeline {
             None => self.must_drain = true,
         }
 
+        // Record the cause of the delay for the slow request log. A read behind a write waits for
+        // the commit, but an earlier delay by a rate limit takes precedence.
         self.waited =
             if self.writes > 0 && waited != Wait::RateLimit { Wait::Commit } else { waited };
         self.queued_read_bytes += read.body.len();
         self.queued_reads.push_back(read);
     }
 
+    /// Adds memory that the queued reads keep alive, besides their bodies, to their total size.
     pub(super) fn charge(&mut self, bytes: usize) {
         self.queued_read_bytes += bytes;
     }

@@ -39,7 +39,8 @@ pub(super) struct ReviewSchedule {
     /// Since when the pressure has been *urgent*: more than twice the budget is used, and this
     /// front has stalled connections. It is reset whenever the pressure level changes.
     urgent_since_ms: Option<u64>,
-    /// This front's part of [`Budget::stalled`].
+    /// The number of this front's connections with unsent output at its last review. It is included
+    /// in the server-wide [`Budget::stalled`].
     stalled: usize,
     /// The slots and actions that the last review produced. They are taken from the end.
     actions: Vec<(u32, Action)>,
@@ -54,6 +55,7 @@ impl ReviewSchedule {
 
     /// Schedules a connection for reviews until it no longer waits.
     pub(super) fn add(&mut self, slot: u32, flow: &mut ConnectionFlow) {
+        // A slot must be listed only once.
         if !std::mem::replace(&mut flow.is_reviewed, true) {
             self.slots.push(slot);
         }
@@ -86,7 +88,8 @@ impl FlowControl {
         self.reviews.add(slot, flow);
     }
 
-    /// Records an attempt to send. Returns whether it keeps the session alive in place of pings.
+    /// Records an attempt to send. Returns whether the caller should keep the session alive: the
+    /// server is not reading the client's pings, but the socket has accepted output.
     #[inline]
     pub(crate) fn record_send_attempt(
         &mut self,
@@ -131,7 +134,9 @@ impl FlowControl {
         self.connections[slot as usize].stall.as_ref().map_or(0, |stall| stall.pending_bytes())
     }
 
-    /// Records that bytes have arrived which are not queued here: a ping, or unread ones.
+    /// Records input from a throttled client that does not enter the queue of delayed requests,
+    /// such as a ping or bytes that cannot be read yet. The input may prove that the client is
+    /// alive.
     pub(crate) fn received(&mut self, now_ms: u64, slot: u32) {
         if let Some(liveness) = self.liveness(slot) {
             liveness.received(now_ms, 0);
@@ -179,7 +184,8 @@ impl FlowControl {
         });
         self.reviews.slots = slots;
 
-        // Actions are taken from the end, so evictions come last, and the heaviest of them first.
+        // `poll_action` pops from the end of `actions`. Inserting the evictions at the front, in
+        // ascending order of rank, makes them run after all other actions, highest rank first.
         evictions.sort_by_key(|(rank, ..)| *rank);
         let heaviest = &evictions[evictions.len().saturating_sub(MAX_EVICTIONS)..];
         self.reviews
@@ -235,6 +241,8 @@ impl FlowControl {
             // Rank 0 closes this connection last, since closing the others may free enough memory.
             eviction.get_or_insert((0, Eviction::NoMemory));
         }
+        // The server is not reading the client's pings, and the client's socket is not full. So the
+        // server causes the silence, and must keep the session alive.
         if is_reading_paused && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
             self.reviews.actions.push((slot, Action::KeepAlive));
         }
@@ -253,6 +261,7 @@ impl FlowControl {
             .iter()
             .filter(|slot| self.connections[**slot as usize].stall.is_some())
             .count();
+        // If the number has fallen, the difference wraps around, and adding it subtracts.
         budget.stalled.fetch_add(stalled.wrapping_sub(reviews.stalled), Relaxed);
         reviews.stalled = stalled;
 

@@ -86,14 +86,16 @@ impl DelayQueue {
         self.is_sleeping = false;
     }
 
-    /// Makes the first request take its tokens again. Returns whether there is one.
+    /// Cancels the wait of the first request after the rules have changed, so that it takes its
+    /// tokens under the new rules. Returns whether any request is queued.
     pub(super) fn restart(&mut self) -> bool {
         self.due_ms = None;
         self.is_sleeping = false;
         !self.frames.is_empty()
     }
 
-    /// Returns the time for a new timer, if another timer has woken the queue too early.
+    /// If the first request is not due yet, puts the queue back to sleep and returns the time for a
+    /// new timer. This happens when another timer of the same connection has woken the queue.
     pub(super) fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
         let due_ms = self.due_ms.filter(|due_ms| *due_ms > now_ms)?;
         self.is_sleeping = true;
@@ -101,7 +103,7 @@ impl DelayQueue {
     }
 }
 
-/// A front's copy of the rules, and the sum of its queues.
+/// A front's copy of the rate limit rules, and the total size of its delayed requests.
 #[derive(Default)]
 pub(super) struct Throttle {
     limits: Arc<Limits>,
@@ -162,6 +164,7 @@ impl Throttle {
         now_ms: u64,
         request: DelayedRequest,
     ) {
+        // The server has just read a request, so the queue was not full before it.
         queue.liveness.observe(now_ms, false);
         queue.liveness.received(now_ms, request.frame.len());
         self.resize(queue, queue.bytes + request.bytes());
@@ -174,7 +177,7 @@ impl Throttle {
         queue.frames.push_front(request);
     }
 
-    /// Takes the first request, and returns whether it has its tokens.
+    /// Removes the first request. The flag is true if the request has already taken its tokens.
     pub(super) fn pop(&mut self, queue: &mut DelayQueue) -> Option<(DelayedRequest, bool)> {
         let request = queue.frames.pop_front()?;
         self.resize(queue, queue.bytes - request.bytes());
@@ -188,6 +191,8 @@ impl Throttle {
         self.resize(&mut queue, 0);
     }
 
+    /// Sets the size of a queue, and updates the front's and the server's totals. For a decrease,
+    /// the differences wrap around, so that adding them subtracts.
     fn resize(&mut self, queue: &mut DelayQueue, bytes: usize) {
         let budget = &self.limits.unsent;
         budget.delayed_bytes.fetch_add(bytes.wrapping_sub(queue.bytes), Relaxed);

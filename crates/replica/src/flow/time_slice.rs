@@ -18,8 +18,9 @@ pub(crate) struct TimeSlice {
     clock: Option<fn() -> u64>,
     /// The cost spent since the last reading.
     cost: usize,
+    /// When the current slice ends, in monotonic microseconds.
     until_us: u64,
-    /// The last reading, milliseconds.
+    /// The time of the last clock reading, in monotonic milliseconds.
     now_ms: u64,
     is_over: bool,
 }

@@ -48,8 +48,8 @@ impl AdminRequest {
     /// Puts the reply into the inbox of the caller's front, whose reactor has to be woken then.
     pub fn answer(self, now: Now, front: &FrontShared, text: &[u8]) {
         let Self { connection, xid, .. } = self;
-        // The time spent waiting for other members does not count as this server's latency. Clients
-        // ignore the zxid 0.
+        // `received_ms` is set to now, so that the time spent waiting for other members does not
+        // count as this server's latency. The zxid is 0, which clients ignore.
         let answered = AnsweredRequest {
             xid,
             op: OpCode::WHO_AM_I,
@@ -81,6 +81,7 @@ pub(super) struct AdminState {
 
 #[derive(Default)]
 struct Ban {
+    /// When the ban ends, in monotonic milliseconds.
     until_ms: u64,
     /// Whether the client has been refused since the ban was last renewed.
     has_reconnected: bool,
@@ -150,8 +151,8 @@ impl Front {
         is_open
     }
 
-    /// Bans reconnects to a session for some time. Returns whether a client has tried since the
-    /// last call.
+    /// Refuses reconnects to a session for the next `for_ms` milliseconds. Returns whether a client
+    /// has tried to reconnect since the previous call for this session.
     pub fn ban(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
         self.admin.bans.retain(|_, ban| ban.until_ms > now.mono_ms);
         let ban = self.admin.bans.entry(session).or_default();

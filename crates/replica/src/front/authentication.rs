@@ -63,6 +63,7 @@ pub struct SaslStep {
     xid: i32,
     mechanism: Box<dyn Mechanism>,
     token: Vec<u8>,
+    /// The outcome of `run`. It is `Failed` until the step has run.
     result: MechanismStep,
 }
 
@@ -203,6 +204,8 @@ impl Front {
             .by_slot
             .entry(slot)
             .or_insert_with(|| SaslExchange::Open(mechanism_factory.begin()));
+        // Take the mechanism out of the table. `Finished` is a placeholder, which is replaced again
+        // if the exchange continues.
         match std::mem::replace(exchange, SaslExchange::Finished) {
             SaslExchange::Open(mechanism) if mechanism_factory.may_block() => {
                 *exchange = SaslExchange::Offloaded;
@@ -228,9 +231,9 @@ impl Front {
         }
     }
 
-    /// Returns the steps that may wait for files. The caller takes them, runs them on another
-    /// thread, and passes them to [`Front::finish_sasl_step`]. Their connections are paused
-    /// meanwhile.
+    /// Returns the SASL steps that may block, for example to read a keytab. The caller removes them
+    /// from the vector, runs them on another thread, and passes them to
+    /// [`Front::finish_sasl_step`]. Their connections are paused meanwhile.
     #[inline]
     pub fn sasl_steps(&mut self) -> &mut Vec<SaslStep> {
         &mut self.sasl_exchanges.blocking

@@ -20,8 +20,8 @@ impl Front {
             && self.is_open(slot)
     }
 
-    /// Runs more of a backlog. The caller holds the tree for reading, and has called
-    /// [`Front::drain`] since it took it.
+    /// Runs a connection's deferred requests until its time slice is over. The caller must hold the
+    /// tree's read lock, and must have called [`Front::drain`] after taking that lock.
     pub fn run_backlog(
         &mut self,
         now: Now,
@@ -61,6 +61,8 @@ impl Front {
     pub(super) fn rate_limited_request(&mut self, context: &mut Context<'_>, frame: &[u8]) -> Flow {
         let Context { now, tree, slot, arrived_ms, .. } = *context;
         let is_ping = split_request(frame).is_some_and(|(op, _)| op == OpCode::PING);
+        // A request runs at once if it is a ping, or if no earlier request is delayed and it is
+        // within the rates. `exceeds_rate` takes tokens, so it is called last.
         if is_ping || !(self.flow.has_delayed(slot) || self.exceeds_rate(now, tree, slot, frame)) {
             self.flow.received(now.mono_ms, slot);
             return self.request(context, frame);
@@ -110,7 +112,8 @@ impl Front {
         }
     }
 
-    /// Takes the tokens for a request, and returns whether it has to wait for them.
+    /// Takes the rate limit tokens for a request, and returns whether the request must wait. A
+    /// malformed or unsupported request takes none, and is rejected when it runs.
     fn exceeds_rate(&mut self, now: Now, tree: &Tree, slot: u32, frame: &[u8]) -> bool {
         let Some((op, body)) = split_request(frame) else { return false };
         let Some(op) = self.internal_op(slot, op, body) else { return false };

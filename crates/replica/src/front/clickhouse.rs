@@ -22,7 +22,8 @@ const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
 /// ClickHouse Keeper's protocol versions, each with the ClickHouse setting that requests it.
 const VERSIONS: [(i32, &str); 3] =
     [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")];
-/// From this version on, ClickHouse does not fall back after a ZooKeeper response.
+/// If ClickHouse requests this protocol version or a later one, it cannot connect to a ZooKeeper
+/// server. With an earlier version, it falls back to ZooKeeper's protocol after several attempts.
 const FIRST_WITHOUT_FALLBACK: i32 = 11;
 
 #[derive(Default)]
@@ -95,8 +96,9 @@ impl Front {
         }
     }
 
-    /// Records the flags on the connection if the request asks for them. Returns the operation as
-    /// the rest of the server knows it, or `None` if it is unknown on this connection.
+    /// Returns the internal opcode for a request that passed `may_need_translation`, or `None` if
+    /// the connection may not use the operation. A `getData` gets here only if it reads the feature
+    /// flags. The offered flags are then recorded on the connection.
     #[inline(never)]
     pub(super) fn translate(
         &mut self,

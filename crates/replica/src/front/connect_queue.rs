@@ -31,7 +31,8 @@ impl ConnectQueue {
         self.is_open = is_open;
     }
 
-    /// Schedules a drain, which rechecks the waiting clients.
+    /// Makes the front's timer due at once, so that the next [`Front::drain`] tries to admit the
+    /// waiting clients.
     pub(super) fn wake(&mut self) {
         self.throttled_until_ms = Some(0);
     }
@@ -52,9 +53,10 @@ impl Front {
         Flow::Pause
     }
 
-    /// Returns when to call [`Front::drain`] although the inbox is empty, in monotonic
-    /// milliseconds: clients wait for the throttle, a rate limit or memory, watches are left to
-    /// remove, or the lease or a review is due.
+    /// Returns when [`Front::drain`] must be called even if the inbox is empty, in monotonic
+    /// milliseconds. This is the earliest of: the next attempt to admit throttled clients, the end
+    /// of a wait for a rate limit or for memory, the next lease check, and the next review. It is 0
+    /// (at once) while watches of closed connections remain to be removed.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
         if self.connections.is_removing_watches() {
@@ -95,6 +97,7 @@ impl Front {
         }
 
         let mut count = 0;
+        // Visit each entry at most once, since those that must wait for the lease are queued again.
         for _ in 0..self.connect_queue.waiting.len() {
             let Some(id) = self.connect_queue.waiting.pop_front() else { break };
             let waiting =

@@ -59,8 +59,10 @@ pub(super) struct Connection {
     /// Whether the connection throttle has admitted the connect request, so that it is not charged
     /// twice.
     pub is_admitted: bool,
-    /// The bodies of its submitted requests, if slow requests are logged.
+    /// The bodies of the unanswered requests that went to the core, oldest first. They are kept
+    /// only if slow requests are logged, so that the log can show their paths.
     pub bodies: VecDeque<Bytes>,
+    /// When the connection was accepted, milliseconds since 1970.
     pub established_ms: i64,
     pub stats: ConnectionStats,
 }
@@ -142,6 +144,8 @@ impl Connections {
         connection.request = None;
         connection.bodies = VecDeque::new();
 
+        // `remove_batch` returns true if no watch is left. Otherwise `recycle` removes the rest
+        // later.
         if watches.remove_batch(slot, WATCH_REMOVAL_BATCH) {
             self.awaiting_drain.push(slot);
         } else {
@@ -149,8 +153,9 @@ impl Connections {
         }
     }
 
-    /// Frees closed slots, and removes their watches for one slice. The inbox has just been
-    /// drained.
+    /// Makes the slots of closed connections reusable, and spends up to one time slice on removing
+    /// the watches of closed connections. Call this only directly after the inbox was drained, when
+    /// no item in it can refer to those slots.
     pub(super) fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
         // Free these slots before more are added below. A slot whose last watch is removed below
         // may still have events in the inbox, so it must wait for the next drain.
@@ -188,6 +193,7 @@ impl Connections {
 
     pub(super) fn hide(&mut self, slot: u32) {
         let connection = &mut self.slots[slot as usize];
+        // A connection that was already hidden or closed is no longer in the count.
         if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
             self.visible_count -= 1;
         }

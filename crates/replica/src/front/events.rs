@@ -91,6 +91,7 @@ impl Front {
         let is_full = batch.frames.len() >= MAX_BATCH_BYTES;
         if is_full || hash % CHUNK_BYTES < bytes {
             batch.has_chunk_boundary = true;
+            // A batch with many watchers is sent only at the rarer boundaries of the longer chunks.
             if is_full
                 || batch.watchers.len() <= MANY_WATCHERS
                 || hash % MANY_WATCHERS_CHUNK_BYTES < bytes
@@ -182,6 +183,9 @@ impl Front {
 
             let out = outputs.out(slot);
             let ends_chunk = has_chunk_boundary && out.len() + frames.len() >= MIN_CHUNK_BYTES;
+            // If the batch is costly to copy or forms a whole chunk by itself, all watchers share
+            // one copy of it. Otherwise it is appended to the connection's buffer, and at a chunk
+            // boundary that whole buffer becomes a chunk.
             let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {
                 shared.get_or_insert_with(|| budget.intern(&frames)).clone()
             } else {
@@ -199,6 +203,8 @@ impl Front {
             self.stats.sent += notified * count;
             self.stats.watch_bytes +=
                 notified * (frames.len() as u64 - count * LENGTH_BYTES as u64);
+            // The statistics keep only the smallest, largest and last size, so these three stand
+            // for all events of the batch.
             for bytes in [sizes.min, sizes.max, sizes.last] {
                 self.stats.add_size(bytes);
             }

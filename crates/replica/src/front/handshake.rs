@@ -50,6 +50,7 @@ impl Front {
             info!("Closing the connection from {peer}: ZooKeeperServer not running");
             return Flow::Drop;
         }
+        // `check_version` logs why it refuses a client.
         if !self.check_version(context, bytes) {
             return Flow::Drop;
         }
@@ -115,7 +116,9 @@ impl Front {
         Flow::Pause
     }
 
-    /// Checks the throttle, and whether this server is suitable for the client.
+    /// Returns whether a connect request may proceed. It is refused if the connection throttle
+    /// rejects it, if the server is read-only and the client does not accept that, or if the client
+    /// has seen a later zxid than this server.
     fn admits(
         &mut self,
         context: &Context<'_>,
@@ -185,6 +188,8 @@ impl Front {
             return Some(self.refuse_write(context, 0, Flow::Close));
         }
 
+        // Only global sessions are in the tree. For any other session, `?` returns `None`, and the
+        // handshake continues.
         context.tree.session_timeout_ms(session)?;
         info!("Refusing global session reconnection in RO mode {peer}");
         Some(Flow::Drop)

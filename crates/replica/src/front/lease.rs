@@ -29,21 +29,26 @@ const STALE_INTERVAL_MS: u64 = 10;
 /// `MIN_RESPONSE_WINDOW_MS`, so a lease that is enabled between two polls is still fresh at the
 /// second.
 const FRESH_INTERVAL_MS: u64 = 1000;
-/// How long new clients wait for the first lease of a role, or after a shared outage or a pause,
-/// milliseconds.
+/// How long new clients wait for a lease, instead of being refused, when one is expected soon:
+/// after a role change, after a pause of this process, or during an outage that a quorum shares.
 const FIRST_LEASE_MS: u64 = 1000;
-/// A lease that is read this much too late shows that the process was paused, milliseconds.
+/// If the lease is read at least this long after the reading was due, the process is assumed to
+/// have been paused.
 const MIN_PAUSE_MS: u64 = 250;
 
 /// The lease as a front has read it last. Times are in monotonic milliseconds.
 pub(super) struct LeaseView {
     /// `None` on a standalone server.
     lease: Option<Arc<Lease>>,
+    /// The time from which the lease's age is counted. It is `UNLIMITED` if no lease is needed, and
+    /// 0 if the lease was revoked.
     base_ms: u64,
     /// When the lease is to be read again.
     due_ms: u64,
     /// Whether the lease was stale at the last reading, so that some connections may be held.
     was_stale: bool,
+    /// While the lease is stale: whether only this server has lost contact with the leader, or a
+    /// quorum has.
     outage: Outage,
     /// Until this time, a new client that the lease does not cover waits for a renewal. Later it is
     /// refused.
@@ -68,7 +73,8 @@ impl LeaseView {
         self.lease.as_ref().map(|_| self.due_ms)
     }
 
-    /// Records that the role has changed, and the lease perhaps with it.
+    /// Called when the server's role changes. The lease may have changed too, so it is read again
+    /// at once, and new clients may wait for the first lease of the new role.
     pub(super) fn begin_service(&mut self, now: Now) {
         if self.lease.is_some() {
             self.due_ms = 0;
@@ -102,6 +108,9 @@ impl LeaseView {
         self.due_ms = now.mono_ms + interval_ms;
     }
 
+    /// Decides whether a connect request is admitted, waits or is refused. A service other than the
+    /// full one needs no lease for new clients, so the lease admits them unless the server is
+    /// isolated.
     fn admission(
         &self,
         now: Now,
@@ -154,7 +163,8 @@ impl LeaseView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Admitted,
-    /// A lease is on the way, or no other server has one either.
+    /// The client should wait here: a lease is expected soon, or no other server is likely to have
+    /// one.
     Waits,
     /// This server has lost contact with the quorum, so the client should try another.
     Refused,
@@ -179,8 +189,9 @@ impl Front {
         self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
     }
 
-    /// Returns whether the output of a connection must not be sent. [`ConnectionOutputs::out`] is
-    /// called when it may be again. If the connection is closed before, the output is dropped.
+    /// Returns whether a connection's output must be withheld because the lease is too old. When it
+    /// may be sent again, the front calls [`ConnectionOutputs::out`] for the connection. If the
+    /// connection is closed first, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
         self.lease.was_stale && self.flow.send_wait_reason(slot).is_some()
@@ -214,6 +225,9 @@ impl Front {
         let needs_lease = matches!(self.service, Service::Full { .. } | Service::Kept);
         let was_stale_before = self.lease.was_stale;
         self.lease.update(now, if needs_lease { base_ms } else { UNLIMITED });
+        // No connection is affected if the lease was fresh at the previous reading, is fresh now,
+        // and did not become stale in between. `lapse_ms` is the greatest age that it reached
+        // between the two readings.
         if !was_stale_before && !self.lease.was_stale && lapse_ms < MIN_RESPONSE_WINDOW_MS {
             return;
         }
@@ -248,6 +262,10 @@ impl Front {
         let mut closed = 0;
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             let logged_ms = tree.session_timeout_ms(connection.session);
+            // Whether the lease applies to this connection. It applies to global sessions, which
+            // are those in the tree if local sessions are enabled, and to a closing connection
+            // whose output is withheld. It applies to a waiting client only on an isolated server,
+            // and not to a reconnecting one for which this server is the last resort.
             let is_leased = match connection.stage {
                 Stage::Opening => true,
                 Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
@@ -289,6 +307,8 @@ impl Front {
             } else if must_stop_sending && !mutant!(AnsweredUntilClose) {
                 self.flow.hold(slot, true);
             } else if self.flow.hold(slot, false) {
+                // `hold` returned true, so the output was withheld until now. Make the reactor send
+                // it.
                 outputs.out(slot);
             }
         }

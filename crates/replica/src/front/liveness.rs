@@ -17,7 +17,8 @@ pub(super) struct LastTouch {
     /// Another touch before this time would not change the session's bucket, in monotonic
     /// milliseconds.
     pub valid_until_ms: u64,
-    /// Number of reports to the leader before the touch.
+    /// The number of session reports that had been sent to the leader at the time of the touch. If
+    /// the count has changed since, the session must be touched again to appear in the next report.
     pub reports: u32,
 }
 
@@ -46,6 +47,8 @@ impl Front {
             return;
         }
 
+        // The session now expires at `bucket_ms`. A touch before `bucket_ms` minus the timeout
+        // would yield the same deadline, so it can be skipped.
         let bucket_ms = deadline(self.options.tick_ms, now.mono_ms, connection.timeout_ms);
         let valid_until_ms =
             bucket_ms.saturating_sub(u64::try_from(connection.timeout_ms).unwrap_or(0));

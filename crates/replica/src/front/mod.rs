@@ -93,9 +93,10 @@ pub struct FrontOptions {
     /// Number of unanswered writes on the whole server above which connections with unanswered
     /// requests are not read (`zookeeper.globalOutstandingLimit`).
     pub outstanding_limit: usize,
-    /// Throttle of new sessions and budgets of large requests.
+    /// The server-wide limits: the connection throttle, the memory budgets and the rate limits.
     pub limits: Arc<Limits>,
-    /// Reports of active sessions to the leader, which the core counts.
+    /// The number of session reports that the core has sent to the leader. After each report, the
+    /// front must touch active sessions again.
     pub reports: Arc<SessionReportCounter>,
     /// Whether clients are served from the start. A member of an ensemble waits for
     /// [`Item::Serve`](crate::inbox::Item::Serve).
@@ -158,6 +159,7 @@ pub struct Front {
     lease: LeaseView,
     flow: FlowControl,
     time_slice: TimeSlice,
+    /// Inputs for the core that the reactor has not taken yet, in order.
     submissions: Vec<Input>,
     event_batches: EventBatches,
     sasl_exchanges: SaslExchanges,
@@ -173,7 +175,8 @@ pub struct Front {
 struct Logs {
     audit: Option<Auditor>,
     session_listener: Option<Arc<dyn session_listener::SessionListener>>,
-    /// Slower requests are logged.
+    /// Requests with a higher latency than this are logged. `u64::MAX` disables the slow request
+    /// log.
     slow_threshold_ms: u64,
 }
 
@@ -264,7 +267,8 @@ impl Front {
         &mut self.stats
     }
 
-    /// Returns what [`Front::frame_with_shared_parts`] has left out of its reply.
+    /// Returns the large payloads of the reply that [`Front::frame_with_shared_parts`] has just
+    /// written, each with the offset in the send buffer at which it belongs.
     #[inline]
     pub fn shared_parts(&mut self) -> &mut Vec<SharedPart> {
         &mut self.scratch.shared_parts
@@ -325,8 +329,9 @@ impl Front {
         slot
     }
 
-    /// Handles a received frame. The caller holds the tree for reading, and has called
-    /// [`Front::drain`] since it took it.
+    /// Handles a received frame. The caller must hold the tree's read lock, and must have called
+    /// [`Front::drain`] after taking that lock, so that the client gets each watch event before a
+    /// reply that shows its change.
     pub fn frame(
         &mut self,
         now: Now,
@@ -340,8 +345,10 @@ impl Front {
         flow
     }
 
-    /// Like [`Front::frame`] for a frame that may have arrived earlier, and copies nothing large.
-    /// The caller passes [`Front::shared_parts`] to [`ConnectionOutputs::splice`] if there are any.
+    /// Like [`Front::frame`], with two differences. The frame comes with its arrival time, which
+    /// may be earlier than `now`. And large payloads of the reply are not copied into `out`: if
+    /// [`Front::shared_parts`] is not empty afterwards, the caller passes it to
+    /// [`ConnectionOutputs::splice`].
     #[inline(always)]
     pub fn frame_with_shared_parts(
         &mut self,

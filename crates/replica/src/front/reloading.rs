@@ -24,8 +24,9 @@ impl Front {
         open.map(|open| core.pause_limit(tree, open.session, open.timeout_ms)).min()
     }
 
-    /// With `is_on`, stops starting deferred requests: rate-limited ones, and connect requests that
-    /// wait for a leader. The caller must also stop reading. Without `is_on`, resumes them.
+    /// Starts (`is_on`) or cancels the preparation for a reload. During the preparation, the front
+    /// starts no deferred request: neither a rate-limited one, nor a connect request that waits for
+    /// a leader. The caller must also stop reading from the connections.
     pub fn quiesce(&mut self, is_on: bool, outputs: &mut impl ConnectionOutputs) {
         self.flow.quiesce(is_on);
         if is_on {
@@ -73,6 +74,9 @@ impl Front {
         let is_harmless =
             |input: &Input| matches!(input, Input::Touch { .. } | Input::Detach { .. });
         let has_session = |connection: &Connection| connection.stage == Stage::Open;
+        // Work remains if the inbox or the submissions are not handled, or the lease must be
+        // checked. It also remains if the core has stopped serving but this front has not yet
+        // closed its sessions' connections.
         let is_done = self.shared.lock_inbox().is_empty()
             && self.submissions.iter().all(is_harmless)
             && !self.is_lease_check_due(|| now.mono_ms)
@@ -99,7 +103,8 @@ impl Front {
         }
     }
 
-    /// Returns the connections that can be exported, without watches and what the core knows.
+    /// Returns the connections that can be exported. `export_watches` and `Core::export_connection`
+    /// later fill in their watches and the core's fields.
     pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, handoff::Connection)> {
         let slots = (0..self.slot_count()).filter(|slot| self.is_exportable(*slot));
         slots.map(|slot| (self.id(slot), self.export_connection(slot)))
@@ -265,7 +270,7 @@ impl Front {
     }
 }
 
-/// Stands for no operation in the statistics.
+/// The encoding of `last_op: None` in the exported statistics.
 const NO_OP: u64 = u64::MAX;
 
 /// Encodes the statistics for the reload state. The order is part of the format: new numbers go to

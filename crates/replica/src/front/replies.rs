@@ -46,6 +46,7 @@ impl Front {
         }
 
         while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
+            // The call makes the reactor check the connection for deferred requests.
             outputs.out(slot);
         }
 
@@ -54,7 +55,8 @@ impl Front {
         self.flow.assert_invariants();
     }
 
-    /// Answers the reads whose writes are done, for one slice in all.
+    /// Answers the queued reads of these connections, whose earlier writes are now answered. All
+    /// the connections together get one time slice.
     fn answer_runnable(
         &mut self,
         now: Now,
@@ -95,6 +97,9 @@ impl Front {
         shared_parts: &mut VecDeque<SharedPart>,
         outputs: &mut impl ConnectionOutputs,
     ) {
+        // Events are collected in batches. Send the collected ones before any item that must not
+        // overtake them. A reply concerns one connection, so only that connection's events are
+        // sent.
         if self.event_batches.has_events {
             match &item {
                 Item::Event { .. } => {}

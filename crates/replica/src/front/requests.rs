@@ -24,7 +24,8 @@ use oxkeeper_tree::Tree;
 
 /// Size of the header of a request: xid and operation.
 const REQUEST_HEADER_BYTES: usize = 8;
-/// A longer SetWatches is registered in parts of this size, which take about a slice each.
+/// A SetWatches above this length is registered in several parts of about this size, so that other
+/// connections are served in between. One part takes about one time slice.
 const WATCHES_PART_BYTES: usize = 32 << 10;
 /// Each part of a SetWatches is at least the remaining bytes divided by this. Every split moves the
 /// remainder in memory, so many small parts of a very long request would be slow.
@@ -97,6 +98,8 @@ impl Front {
                 self.submit(context, xid, op, body)
             }
             Some(OpKind::Control(ControlKind::Auth)) => {
+                // Authentication can be slow, so this cost forces a check of the time slice's
+                // clock.
                 self.time_slice.spend(CLOCK_CHECK_COST);
                 self.auth(context, xid, &mut r)
             }
@@ -135,6 +138,7 @@ impl Front {
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
         let slot = context.slot;
         let ReadRequest { op, body, .. } = request;
+        // `is_costly` has to estimate the reply, so it is called only if this cheap test passes.
         let may_be_costly =
             self.flow.pressure() >= Pressure::Over || body.len() > WATCHES_PART_BYTES;
         let is_costly = || {
@@ -236,7 +240,8 @@ impl Front {
             let cost = if is_plain { bytes / BYTES_PER_COST_UNIT } else { CLOCK_CHECK_COST };
             self.time_slice.spend(cost);
 
-            // The slow request log blames a wait only if it took at least as long as the answer.
+            // If building the reply took longer than the wait before it, the slow request log must
+            // not name the wait as the cause.
             let answer_ms = self.time_slice.now_ms().saturating_sub(start_ms);
             if answer_ms > start_ms.saturating_sub(received_ms) {
                 wait = None;

@@ -36,10 +36,10 @@ impl Front {
         now.mono_ms.max(self.time_slice.now_ms())
     }
 
-    /// Reviews the waiting connections, when
-    /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
-    /// caller then executes each [`Front::poll_action`], with a [`Front::sync_budget`] after a
-    /// close.
+    /// Checks the connections that are paused or have unsent output. Call this at
+    /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms), and then execute
+    /// each action from [`Front::poll_action`]. After closing a connection, call
+    /// [`Front::sync_budget`], so that no more are closed once enough memory is free.
     pub fn review(&mut self, now: Now, outputs: &mut impl ConnectionOutputs) {
         let timeout_ms = |slot: u32| self.connections[slot as usize].client(slot).timeout_ms;
         self.flow.review(now.mono_ms, timeout_ms, |slot| outputs.retained(slot));

@@ -25,7 +25,7 @@ pub struct SlowRequest {
     pub latency_ms: u64,
     /// What the request waited for; `None` if building the reply took most of the time.
     pub wait: Option<Wait>,
-    /// Number of other slow requests.
+    /// The number of other requests that exceeded the threshold in the same period.
     pub others: u64,
 }
 

@@ -18,9 +18,9 @@ pub struct ConnectionStats {
     pub sent: u64,
     /// Operation of the last answered request.
     pub last_op: Option<OpCode>,
-    /// xid of the last answered request.
+    /// xid of the last answered request; -1 before the first.
     pub last_cxid: i64,
-    /// zxid of the last reply.
+    /// zxid of the last reply; -1 before the first.
     pub last_zxid: i64,
     /// When the last request was answered, in monotonic milliseconds.
     pub last_response_ms: u64,
@@ -138,7 +138,7 @@ pub struct FrontStats {
     pub slowest: Option<SlowRequest>,
 }
 
-/// Answered requests in a row that had the same operation and latency.
+/// Consecutive answered requests that had the same operation and latency, stored as one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnsweredRun {
     /// The operation.

@@ -45,15 +45,16 @@ pub enum FormatError {
 }
 
 impl State {
-    /// Returns the bytes of [`VERSION`]. They contain identities and unread credentials, so they
-    /// must not be written to a disk.
+    /// Encodes the state in the format [`VERSION`]. The result contains identities, and unprocessed
+    /// requests that may hold credentials, so it must not be written to a disk.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.encode_to(|piece| bytes.extend_from_slice(piece));
         bytes
     }
 
-    /// Passes the bytes of [`State::encode`] on in small pieces.
+    /// Like [`State::encode`], but passes the bytes to `write` in small pieces instead of
+    /// collecting them.
     pub fn encode_to(&self, mut write: impl FnMut(&[u8])) {
         write(MAGIC);
         let mut out = Encoder(write);
@@ -73,6 +74,7 @@ impl State {
         }
 
         let mut state = input.state(version)?;
+        // Version 1 has no shared parts: it stores all unsent output inline.
         if version > 1 {
             input.shared_parts(&mut state.connections)?;
         }
@@ -80,6 +82,7 @@ impl State {
     }
 }
 
+/// Encodes a state. The field is the function that receives the encoded bytes.
 struct Encoder<W>(W);
 
 impl<W: FnMut(&[u8])> Encoder<W> {
@@ -143,6 +146,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
                 self.u64(*at as u64);
                 self.u64((whole.len() - part.len()) as u64);
                 self.u32(number);
+                // A new number means that this is the first use of the buffer.
                 if number == next {
                     self.bytes(whole);
                 }
@@ -307,6 +311,8 @@ impl<'a> Decoder<'a> {
         self.list(|input| input.connection(index))
     }
 
+    /// Reads one connection. `path` reads the path of a watch, whose encoding depends on the format
+    /// version, and returns its index in the table of paths.
     fn connection(
         &mut self,
         mut path: impl FnMut(&mut Self) -> Decoded<u32>,
@@ -362,6 +368,8 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    /// Reads what `Encoder::shared_parts` has written. The positions of a connection's parts must
+    /// ascend, and must lie within its unsent output.
     fn shared_parts(&mut self, connections: &mut [Connection]) -> Decoded<()> {
         let mut parts = Vec::new();
         for Connection { unsent, shared_parts, .. } in connections {
@@ -427,6 +435,7 @@ impl<'a> Decoder<'a> {
         Some(self.u64()?).filter(|ms| *ms <= MAX_TIME_MS).ok_or(FormatError::Invalid("time"))
     }
 
+    /// Reads a time that may also be `u64::MAX`, which stands for "no limit".
     fn time_or_never(&mut self) -> Decoded<u64> {
         let is_valid = |ms: &u64| *ms <= MAX_TIME_MS || *ms == u64::MAX;
         Some(self.u64()?).filter(is_valid).ok_or(FormatError::Invalid("time"))

@@ -1,5 +1,8 @@
 //! The sessions and connections that a reloading server passes to its new process. Unless a field
 //! says otherwise, times are milliseconds on the monotonic clock, which both processes share.
+//!
+//! The `server` crate, which owns the sockets, fills in the fields about sockets and their buffers.
+//! A *member* is a server of an ensemble.
 
 use crate::frame::SharedPart;
 use core::net::SocketAddr;
@@ -19,11 +22,13 @@ pub struct State {
     pub server: i64,
     /// How the server was serving clients.
     pub serving: Serving,
-    /// The last transaction of its tree.
+    /// The last transaction that the old process applied to its tree. Clients stay connected only
+    /// if the new process recovers its tree to exactly this transaction.
     pub last: Milestone,
-    /// The id for its next session.
+    /// The next unused session id. The new process continues from it, so that no id is reused.
     pub next_session: SessionId,
-    /// The counter for server-assigned cxids.
+    /// The counter for the cxids that the server assigns to requests (`core/cxids.rs`). The new
+    /// process continues from it, so that it does not repeat recent cxids.
     pub cxid_counter: u32,
     /// The sessions that expire on this server: local ones, and all of a standalone server.
     pub sessions: Vec<TrackedSession>,
@@ -35,12 +40,13 @@ pub struct State {
     pub paths: Paths,
     /// The connections.
     pub connections: Vec<Connection>,
-    /// Opaque bytes that the caller adds about the server as a whole.
+    /// Data of the `server` crate about the whole process. This crate does not interpret it.
     pub extra: Vec<u8>,
 }
 
 impl State {
-    /// Returns the size of all unsent output, with each shared part once.
+    /// Returns the size of the unsent output of all connections. A buffer that several connections
+    /// share is counted once.
     pub fn unsent_bytes(&self) -> usize {
         let mut seen = HashSet::default();
         let parts = self
@@ -98,27 +104,30 @@ pub enum Serving {
     Member(ServingState),
 }
 
-/// A session with its deadline.
+/// A session whose expiry this server decides, with the time that remains until it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackedSession {
     /// Its id.
     pub id: SessionId,
     /// Whether it is a local session.
     pub is_local: bool,
-    /// Timeout at its creation.
+    /// The session timeout that was negotiated when the session was created (a duration).
     pub timeout_ms: i32,
-    /// Timeout of its last connection.
+    /// The session timeout of the client's latest connection (a duration). It differs from
+    /// `timeout_ms` if the client resumed the session with another timeout.
     pub resumed_ms: i32,
-    /// The time that it had left when the server stopped.
+    /// The duration from the stop of the old process to the session's deadline.
     pub left_ms: u64,
 }
 
-/// A read that has waited for memory, or for its client to take earlier replies.
+/// A read that the old process had queued but not answered, because it waited for memory or for the
+/// client to receive earlier replies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedRead {
     /// xid of the request.
     pub xid: i32,
-    /// Its operation, as the front has translated it.
+    /// The opcode. For a ClickHouse Keeper request this may be an internal opcode, which differs
+    /// from the one that the client sent.
     pub op: OpCode,
     /// Bytes after the request header.
     pub body: Vec<u8>,
@@ -135,10 +144,13 @@ pub struct Connection {
     pub session: SessionId,
     /// Negotiated timeout; 0 without a session.
     pub timeout_ms: i32,
-    /// When it has to be closed unless the server has found a leader, even while the new process
-    /// is still loading (`disconnect-before-expiry`); `u64::MAX` for never.
+    /// When the connection must be closed if the server has not found a leader, so that the client
+    /// notices before its session can expire (`disconnect-before-expiry`). The deadline applies
+    /// even while the new process is still loading. `u64::MAX` means no deadline.
     pub deadline_ms: u64,
-    /// The last logged zxid when it got its session.
+    /// The server's last logged zxid at the time when this connection opened or resumed its
+    /// session. If the session has a later transaction that came through another server, the client
+    /// may have left this connection; see `is_superseded`.
     pub since: Zxid,
     /// When it was accepted, milliseconds since 1970.
     pub established_ms: i64,
@@ -148,34 +160,42 @@ pub struct Connection {
     pub supports_read_only: bool,
     /// Whether the client has closed its side.
     pub has_peer_closed: bool,
-    /// Whether it has had its one SASL exchange, successful or not.
+    /// Whether the SASL exchange has finished, successfully or not. A connection gets only one.
     pub is_sasl_finished: bool,
-    /// Whether it has resumed its session, so that its xids are not used as cxids.
+    /// Whether the connection resumed an existing session. The server then assigns the cxids of its
+    /// writes, because the client's xids may repeat those of an earlier connection.
     pub is_resumed: bool,
-    /// Whether its session has written through another server since it last wrote here.
+    /// Whether the client may have given up this connection: it has resumed the session on another
+    /// server, or its latest write came through another server. Writes that such a connection has
+    /// left waiting are not submitted to a new leader.
     pub is_superseded: bool,
-    /// The extensions of the protocol that it was offered, one bit each.
+    /// The ClickHouse Keeper feature flags that the client has read on this connection, one bit
+    /// each.
     pub keeper_features: u32,
     /// The client's identities, in the order that `whoAmI` shows.
     pub identities: Vec<Identity>,
-    /// Its watches, by their index in [`State::paths`].
+    /// The connection's watches. Each is the index of a path in [`State::paths`], and the kinds of
+    /// watch that are set on that path.
     pub watches: Vec<(u32, WatchKinds)>,
     /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
     pub queued_reads: Vec<ExportedRead>,
-    /// Input to process before reading the socket: complete frames that the front received but did
-    /// not handle, followed by the bytes that the caller had buffered.
+    /// Input to process before the socket is read again: complete frames that the old process
+    /// received but did not handle, followed by the content of its receive buffer.
     pub unread: Vec<u8>,
-    /// Bytes that the socket has not taken. The caller fills them in.
+    /// Output that is not yet written to the socket, without the payloads in `shared_parts`.
     pub unsent: Vec<u8>,
-    /// The shared parts that `unsent` leaves out.
+    /// The large payloads of the unsent output, each with the offset in `unsent` at which it must
+    /// be inserted. Several connections may send the same payload, so it is held by reference
+    /// instead of being copied into `unsent`.
     pub shared_parts: Vec<SharedPart>,
-    /// Opaque bytes that the caller adds, such as the socket's file descriptor.
+    /// Data of the `server` crate about this connection, such as the socket's file descriptor. This
+    /// crate does not interpret it.
     pub extra: Vec<u8>,
 }
 
-/// Leaves out the caller's bytes, which may hold secrets.
+/// Prints only selected fields. In particular it omits `extra`, which may hold secrets.
 impl fmt::Debug for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("State")

@@ -16,9 +16,12 @@ const DEFAULT_BYTES: usize = 64 << 20;
 /// `MIN_DEFAULT_BYTES`.
 const CONTAINER_FRACTION: u64 = 8;
 const MIN_DEFAULT_BYTES: usize = 4 << 20;
-/// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
+/// An overrun of the budget counts as ended only when usage has stayed within the budget for this
+/// long. Under pressure, usage crosses the budget all the time, and each short dip would otherwise
+/// start a new overrun.
 const MAX_DIP_MS: u64 = 2000;
-/// A longer reply exceeds the default `jute.maxbuffer`.
+/// The longest reply that a client with the default `jute.maxbuffer` accepts. Longer replies wait
+/// while the budget is exceeded.
 pub(crate) const ORDINARY_REPLY_BYTES: usize = 1 << 20;
 /// The rate at which a front builds long replies while usage is above twice the budget.
 const PACED_BYTES_PER_MS: usize = 2 << 10;
@@ -48,7 +51,8 @@ pub struct Budget {
     max_bytes: usize,
     /// The memory limit minus the size of the tree; 0 if the operator has set the budget.
     free_bytes: AtomicUsize,
-    /// See [`Self::scaled_down`].
+    /// All sizes are divided by `2^shift`. It is 0 except in simulations; see
+    /// [`Self::scaled_down`].
     shift: u32,
     pub(crate) account: Arc<MemoryAccount>,
     /// Chunks of unsent watch events, by the hash of their content, so that equal chunks are stored
@@ -63,7 +67,8 @@ pub struct Budget {
     /// What reads between writes have reserved, as of each front's last report.
     pub(crate) reserved_bytes: AtomicUsize,
     pub(crate) evictions: AtomicU64,
-    /// The first and the last time of the latest overrun.
+    /// The latest period in which the budget was exceeded: when that was first and last observed,
+    /// in monotonic milliseconds.
     overrun_ms: Mutex<Option<(u64, u64)>>,
 }
 
@@ -80,7 +85,9 @@ impl Budget {
             max_bytes,
             free_bytes: 0.into(),
             shift: 0,
-            // Without the cap, a single reply above the ceiling could never be delivered.
+            // One shared block counts as at most half the budget. Without this cap, a single huge
+            // reply would exceed the ceiling by itself, and its connection would always be closed
+            // before the reply is delivered.
             account: Arc::new(MemoryAccount::new(max_bytes / 2)),
             interned: Mutex::default(),
             stalled: 0.into(),
@@ -109,13 +116,16 @@ impl Budget {
         self.max_bytes
     }
 
-    /// Derives [`Self::reader_ceiling_bytes`] from the memory limit less the tree.
+    /// Sets the free memory: the memory limit minus the size of the tree.
+    /// [`Self::reader_ceiling_bytes`] is derived from it. At least 1 is stored, because 0 means
+    /// that the value was never set.
     pub fn set_free_memory(&self, bytes: usize) {
         self.free_bytes.store(bytes.max(1), Relaxed);
     }
 
-    /// Returns the usage up to which no steady reader of replies is closed. The other half of the
-    /// free memory is for requests, watches, snapshots and socket buffers.
+    /// Returns the usage up to which no steady reader of replies is closed: half of the free
+    /// memory, but at least three times the budget. The other half of the free memory is left for
+    /// requests, watches, snapshots and socket buffers.
     pub fn reader_ceiling_bytes(&self) -> usize {
         self.max_bytes.saturating_mul(3).max(self.free_bytes.load(Relaxed) / 2)
     }
@@ -186,7 +196,8 @@ impl Budget {
         })
     }
 
-    /// Returns the length above which a reply needs the consent of [`ReplyPacer`].
+    /// Returns the length above which a reply may have to wait for memory; see [`ReplyPacer`].
+    /// Returns `None` if no reply waits under this pressure.
     pub(crate) fn max_reply_bytes(&self, pressure: Pressure) -> Option<usize> {
         match pressure {
             Pressure::Low | Pressure::Raised | Pressure::High => None,
@@ -220,6 +231,7 @@ impl Budget {
 /// once. Many clients get theirs one by one, so that memory use stays below the ceiling.
 #[derive(Default)]
 pub(crate) struct ReplyPacer {
+    /// The earliest time at which the next long reply may be built, in monotonic milliseconds.
     next_ms: u64,
 }
 

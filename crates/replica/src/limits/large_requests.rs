@@ -28,8 +28,11 @@ struct Usage {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// The request is incomplete, and its connection is read.
     Receiving,
+    /// The connection is not read. `retry_ms` is the monotonic time of the next check for room.
     Waiting { retry_ms: u64 },
+    /// The request is fully received. Its memory stays charged until it is answered.
     Complete,
 }
 
@@ -40,6 +43,7 @@ pub(crate) struct LargeRequest {
     bytes: usize,
     /// Identifies the request in the pool's queue, once it has joined it.
     ticket: Option<u64>,
+    /// When the request first exceeded `EXEMPT_BYTES`, in monotonic milliseconds.
     started_ms: u64,
     stage: Stage,
 }
@@ -79,6 +83,8 @@ impl LargeRequest {
             self.ticket = Some(usage.last_ticket);
         }
 
+        // The first request in the queue may continue even without room, so that one request always
+        // completes and frees its memory.
         if has_room || usage.queue.front() == self.ticket.as_ref() {
             self.stage = Stage::Receiving;
             return None;

@@ -109,12 +109,12 @@ pub(crate) struct Usage {
 pub struct Limit {
     /// The rule.
     pub rule: Rule,
-    /// For reads, writes and bytes: when all that was taken is paid for, nanoseconds of the
-    /// monotonic clock.
+    /// One bucket each for reads, writes and bytes. A bucket is the time, in monotonic nanoseconds,
+    /// by which the configured rate will have paid for all requests so far.
     paid_ns: [AtomicU64; 3],
-    /// Number of requests that it has covered.
+    /// Number of requests that matched the rule.
     pub requests: AtomicU64,
-    /// Number of those that have exceeded a rate.
+    /// Number of matching requests that exceeded one of the rule's rates.
     pub exceeded: AtomicU64,
     /// Sum of the delays that it has imposed, milliseconds.
     pub delayed_ms: AtomicU64,
@@ -187,7 +187,7 @@ pub type RuleSet = Arc<[Arc<Limit>]>;
 pub struct Rates {
     version: AtomicU64,
     rules: Mutex<RuleSet>,
-    /// Whether the rules file is invalid at present, so that earlier rules are still active.
+    /// Whether the rules file is currently invalid. The last valid rules then stay active.
     pub is_outdated: AtomicBool,
 }
 

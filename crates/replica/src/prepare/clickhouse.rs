@@ -145,7 +145,7 @@ impl PrepareContext<'_> {
             return self.no_effect(root).map(|()| 1);
         }
 
-        // Children before their parents.
+        // `paths` lists parents first, so the reverse order deletes children before their parents.
         for path in paths.iter().rev() {
             let delete = DeleteRequest { path: Some(path.into()), version: ANY_VERSION };
             self.plain_entry(&WriteRequest::Delete(delete))?;

@@ -46,6 +46,7 @@ impl PrepareContext<'_> {
         };
 
         let Some(limit) = read_stats(QUOTA_LIMITS)? else { return Ok(()) };
+        // A limit is checked only if the write changes the quantity that it limits.
         let count_limit = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
         let byte_limit = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
         if count_limit.is_none() && byte_limit.is_none() {
@@ -53,6 +54,7 @@ impl PrepareContext<'_> {
         }
 
         let Some(usage) = read_stats(QUOTA_USAGE)? else { return Ok(()) };
+        // Each entry has: whether it is the byte quota, the limit, and the usage after this write.
         let checks = [
             (false, count_limit, usage.count().wrapping_add(count)),
             (true, byte_limit, usage.bytes().wrapping_add(bytes)),

@@ -14,12 +14,15 @@ use oxkeeper_proto::{ErrorCode, perms};
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
 
-/// The bytes of a delete besides its path: its type, its length and that of the path.
+/// The size of a delete in a multi, without its path: the type, the length of the entry, and the
+/// length of the path, four bytes each.
 const ENTRY_BYTES: usize = 12;
-/// The number of znodes that fit into [`MAX_REMOVAL_BYTES`], with the shortest paths.
+/// The maximum number of znodes that one request can remove. It assumes the shortest possible
+/// paths, of two bytes.
 const MAX_ZNODES: usize = MAX_REMOVAL_BYTES / (ENTRY_BYTES + 2);
-/// The search may look at this many times the bytes that it may remove. It looks at a znode in vain
-/// if its deletion is pending, or if it is both pending and in the tree.
+/// The search may visit paths of this many times `MAX_REMOVAL_BYTES` in total. It visits more
+/// znodes than it removes, because it skips those with a pending delete, and may find the same
+/// znode both in the pending changes and in the tree.
 const SEARCHED_FACTOR: usize = 8;
 
 /// The bytes that the removals of one request may still delete and search.
@@ -92,6 +95,8 @@ impl PrepareContext<'_> {
         if count == 0 {
             return Some(found);
         }
+        // Fail before the search if the children cannot fit even with the shortest names: a slash
+        // and one character.
         if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > budget.removable_bytes {
             return None;
         }

@@ -2,6 +2,9 @@
 //! multiRead that also allows `exists` and watches.
 //!
 //! A *part* is one operation of such a multiRead.
+//!
+//! Large znode data and long child lists are *shared*: the reply holds a reference to them
+//! (`ReadContext::shared_parts`) instead of a copy in its buffer `out`.
 
 use super::{ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, shared_part_bytes};
 use crate::frame;
@@ -13,10 +16,12 @@ use oxkeeper_tree::watches::{Mode, Table};
 use oxkeeper_tree::{Node, OwnerKind};
 use std::borrow::Cow;
 
-/// What each child of a filtered list counts in [`MULTI_READ_LIMIT_BYTES`] besides its name. The
-/// server has to look it up even if the reply leaves it out.
+/// The cost of one child in a filtered list, in addition to its name. It is counted against
+/// [`MULTI_READ_LIMIT_BYTES`] to bound the work, because the server must look up every child, even
+/// one that the filter then excludes.
 const FILTERED_CHILD_BYTES: usize = 64;
-/// Bounds the work for a long multi-read of short paths. ClickHouse sends up to 10,000 parts.
+/// The maximum number of parts in one multi-read. The limit on the request's size alone would allow
+/// millions of parts with short paths. ClickHouse sends up to 10,000.
 const MAX_PARTS: usize = 250_000;
 
 /// A filtered list, or a part of Keeper's multi-read.
@@ -28,7 +33,8 @@ pub struct ReadPart<'a> {
     pub path: Option<Cow<'a, str>>,
     /// Whether to set a watch.
     pub watch: bool,
-    /// Which children a list names, see [`list_kind`].
+    /// Whether a list returns all children, or only the persistent or the ephemeral ones; see
+    /// [`list_kind`].
     pub kind: u8,
 }
 
@@ -43,6 +49,8 @@ impl<'a> ReadPart<'a> {
                     kind: list_kind::ALL,
                 }
             }
+            // `JuteError` has no variant for an opcode that is not allowed, so the length error
+            // stands in for it. The client gets MarshallingError for any `JuteError`.
             _ => return Err(JuteError::UnreasonableLength(op.0)),
         };
         Ok(Self { op, path, watch, kind })
@@ -67,7 +75,7 @@ pub fn decode_multi_read<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, Ju
     }
 }
 
-/// What the parts of one request share.
+/// State that is carried from one part of a request to the next.
 #[derive(Default)]
 struct MultiReadState {
     permissions: PermissionCache,
@@ -77,7 +85,9 @@ struct MultiReadState {
 }
 
 impl<'a> ReadContext<'a> {
-    /// Appends the flags as the data of a znode. The front has made them the body of the request.
+    /// Answers ClickHouse's `getData` for the feature flags, with `flags` as the znode's data. No
+    /// such znode exists in the tree. The front recognises the request and replaces its body with
+    /// the flags that it offers to the connection, and that body is passed here.
     #[inline(never)]
     pub(crate) fn keeper_flags(flags: &[u8], out: &mut Vec<u8>) {
         let stat = Stat { data_length: flags.len() as i32, ..Stat::default() };
@@ -138,8 +148,8 @@ impl<'a> ReadContext<'a> {
         Ok(())
     }
 
-    /// Appends the body of the reply to a part, and sets its watch, by the rules of the single
-    /// read.
+    /// Appends the result of one part, and sets its watch if the part asks for one. The checks and
+    /// errors are those of the same operation outside a multi-read.
     fn read_part(
         &mut self,
         part: &ReadPart<'_>,
@@ -153,6 +163,7 @@ impl<'a> ReadContext<'a> {
         }
 
         let Some(node) = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut()) else {
+            // Only `exists` can watch a missing znode, to report its creation.
             if is_exists && part.watch {
                 self.watch(path, Mode::Standard, Table::Data);
             }
@@ -167,8 +178,9 @@ impl<'a> ReadContext<'a> {
                 Table::Data
             }
             OpCode::GET_DATA => {
-                // Shares all data that the tree can share. The rest is at most 4 KiB per znode, so
-                // ClickHouse's largest batch stays below the limit.
+                // Share the data whenever the tree can, because shared data does not count towards
+                // `MULTI_READ_LIMIT_BYTES`. Data that must be copied is at most 4 KiB per znode, so
+                // ClickHouse's largest request (10,000 parts) stays below that limit.
                 self.share_data(node, out);
                 node.stat().append_to(out);
                 self.meter.read(path, node.data().map_or(0, <[u8]>::len));
@@ -208,11 +220,13 @@ impl<'a> ReadContext<'a> {
             return Err(ErrorCode::MARSHALLING_ERROR.into());
         }
 
-        // The whole list counts, even if the ACL of a child fails the read.
+        // Charge the work for all children before the loop, so that it also counts if the ACL of a
+        // child makes the read fail.
         state.other_bytes += list_bytes + FILTERED_CHILD_BYTES * node.child_count();
 
         let start = out.len();
         let mut count = 0_i32;
+        // A placeholder for the number of names, which is known only after the loop.
         out.int(0);
         for (name, child) in node.child_nodes() {
             self.check_read_permission(child, state)?;
@@ -225,8 +239,10 @@ impl<'a> ReadContext<'a> {
 
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
         let names_bytes = out.len() - start - 4;
-        // The names in the reply now count through the buffer, so do not count them twice.
+        // `other_bytes` was charged for all names above. Those that passed the filter are now in
+        // `out`, whose length also counts towards the limit, so subtract them here.
         state.other_bytes = state.other_bytes.saturating_sub(names_bytes);
+        // The metric counts only the names, without the length field before each.
         self.meter.read(path, names_bytes - 4 * count as usize);
         Ok(())
     }

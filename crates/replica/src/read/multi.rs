@@ -29,6 +29,7 @@ impl ReadContext<'_> {
 
         let result = match list {
             MultiRequest::Reads(reads) => self.read_each(&reads, out),
+            // An empty request is decoded as a list of writes, but is a valid multiRead.
             MultiRequest::Writes(_) if count == 0 => Ok(()),
             MultiRequest::Writes(_) => Err(ErrorCode::MARSHALLING_ERROR),
         };
@@ -44,6 +45,7 @@ impl ReadContext<'_> {
 
         for read in reads {
             let start = out.len();
+            // The built-in size limit applies only if `multiRead.maxResponseBytes` is not set.
             if remaining_bytes.is_none() && start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
                 self.exceeded_limit = Some(ExceededLimit::MultiRead);
                 write_error(ErrorCode::THROTTLED_OP, out);

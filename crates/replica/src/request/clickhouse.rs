@@ -67,7 +67,8 @@ impl<'a> KeeperWrite<'a> {
         }
     }
 
-    /// Returns the flags that the operation needs. For a multi these are the flags of its parts.
+    /// Returns the feature flags that a connection must have to use this operation. A multi needs
+    /// the flags of all its parts.
     pub(crate) fn features(op: OpCode, body: &[u8]) -> Features {
         let needed_by = |op| match op {
             OpCode::CHECK_NOT_EXISTS => Features::CHECK_NOT_EXISTS,
