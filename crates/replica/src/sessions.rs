@@ -306,7 +306,7 @@ impl SessionTracker {
     /// The restart is not recorded as activity of the client. Otherwise repeated outages could keep
     /// the session of a dead client alive forever.
     pub fn restart_after_outage(&mut self, outage_ms: Range<u64>) {
-        let restarted = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
+        let extended_deadline = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
             // Learners report their active sessions twice per tick, so the leader's record of a
             // session's last activity can be half a tick out of date.
             let timeout_ms =
@@ -315,7 +315,7 @@ impl SessionTracker {
             (!session.closing && restarted_ms > deadline_ms).then_some((id, restarted_ms))
         };
 
-        for (id, deadline_ms) in self.all().filter_map(restarted).collect::<Vec<_>>() {
+        for (id, deadline_ms) in self.all().filter_map(extended_deadline).collect::<Vec<_>>() {
             self.move_to(id, deadline_ms);
         }
     }

@@ -362,8 +362,8 @@ impl FlowControl {
     }
 
     pub(crate) fn pause(&mut self, slot: u32) {
-        // A connection must be listed only once.
-        if !std::mem::replace(&mut self.connections[slot as usize].is_paused, true) {
+        let was_paused = std::mem::replace(&mut self.connections[slot as usize].is_paused, true);
+        if !was_paused {
             self.paused.push(slot);
             self.reviews.add(slot, &mut self.connections[slot as usize]);
         }

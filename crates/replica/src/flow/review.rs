@@ -55,8 +55,8 @@ impl ReviewSchedule {
 
     /// Schedules a connection for reviews until it no longer waits.
     pub(super) fn add(&mut self, slot: u32, flow: &mut ConnectionFlow) {
-        // A slot must be listed only once.
-        if !std::mem::replace(&mut flow.is_reviewed, true) {
+        let was_listed = std::mem::replace(&mut flow.is_reviewed, true);
+        if !was_listed {
             self.slots.push(slot);
         }
     }

@@ -232,10 +232,10 @@ impl Throttle {
         }
 
         self.find_usages(queue, tree, client, op, body);
-        let take = |(at, usage): (usize, Usage)| {
+        let take_from_rule = |(at, usage): (usize, Usage)| {
             self.rules[at].take(now_ms, usage, client.session, client.max_wait_ms())
         };
-        let wait_ms = self.usages.drain(..).map(take).max().unwrap_or(0);
+        let wait_ms = self.usages.drain(..).map(take_from_rule).max().unwrap_or(0);
 
         if wait_ms > 0 {
             queue.due_ms = Some(now_ms + wait_ms);

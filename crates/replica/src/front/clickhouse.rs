@@ -68,8 +68,9 @@ impl Front {
     /// [`Front::may_read`].
     #[inline(never)]
     pub fn record_buffered_input(&mut self, now: Now, slot: u32, input: &[u8]) {
-        let started = input.get(LENGTH_BYTES..).unwrap_or_default();
-        let bytes = if self.is_keeper_multi_read(slot, started) { started.len() } else { 0 };
+        let partial_frame = input.get(LENGTH_BYTES..).unwrap_or_default();
+        let bytes =
+            if self.is_keeper_multi_read(slot, partial_frame) { partial_frame.len() } else { 0 };
         self.flow.record_partial_request(now.mono_ms, slot, bytes);
     }
 

@@ -193,8 +193,9 @@ impl Connections {
 
     pub(super) fn hide(&mut self, slot: u32) {
         let connection = &mut self.slots[slot as usize];
+        let was_hidden = std::mem::replace(&mut connection.is_hidden, true);
         // A connection that was already hidden or closed is no longer in the count.
-        if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
+        if !was_hidden && connection.stage != Stage::Free {
             self.visible_count -= 1;
         }
     }

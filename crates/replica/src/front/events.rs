@@ -69,11 +69,11 @@ impl Front {
         outputs: &mut impl ConnectionOutputs,
     ) {
         self.event_batches.has_events = true;
-        let fits = |batch: &EventBatch| {
+        let has_same_recipients = |batch: &EventBatch| {
             Arc::ptr_eq(&batch.acl, &acl)
                 && (Arc::ptr_eq(&batch.watchers, &watchers) || batch.watchers == watchers)
         };
-        let at = match self.event_batches.open.iter().position(fits) {
+        let at = match self.event_batches.open.iter().position(has_same_recipients) {
             Some(at) => at,
             None => self.open_batch(acl, watchers, outputs),
         };

@@ -305,10 +305,10 @@ impl<'a> Decoder<'a> {
         for _ in 0..self.u64()? {
             paths.push(self.text()?);
         }
-        let index = |input: &mut Self| {
+        let read_path_index = |input: &mut Self| {
             Some(input.u32()?).filter(|at| *at < paths.count()).ok_or(FormatError::Invalid("path"))
         };
-        self.list(|input| input.connection(index))
+        self.list(|input| input.connection(read_path_index))
     }
 
     /// Reads one connection. `path` reads the path of a watch, whose encoding depends on the format

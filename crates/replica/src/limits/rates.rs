@@ -195,11 +195,11 @@ impl Rates {
     /// Activates these rules. One that stays the same keeps its buckets and counters.
     pub fn replace(&self, rules: &[Rule]) {
         let mut current = self.lock();
-        let limit = |rule: &Rule| {
+        let reuse_or_create = |rule: &Rule| {
             let kept = current.iter().find(|limit| limit.rule == *rule);
             kept.cloned().unwrap_or_else(|| Arc::new(Limit::new(rule.clone())))
         };
-        *current = rules.iter().map(limit).collect();
+        *current = rules.iter().map(reuse_or_create).collect();
         self.version.fetch_add(1, Relaxed);
     }
 

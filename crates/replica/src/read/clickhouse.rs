@@ -23,6 +23,8 @@ const FILTERED_CHILD_BYTES: usize = 64;
 /// The maximum number of parts in one multi-read. The limit on the request's size alone would allow
 /// millions of parts with short paths. ClickHouse sends up to 10,000.
 const MAX_PARTS: usize = 250_000;
+/// Size of a jute `int`, such as the number of names in a list or the length of a name.
+const INT_BYTES: usize = 4;
 
 /// A filtered list, or a part of Keeper's multi-read.
 #[derive(Debug)]
@@ -237,13 +239,13 @@ impl<'a> ReadContext<'a> {
             }
         }
 
-        out[start..start + 4].copy_from_slice(&count.to_be_bytes());
-        let names_bytes = out.len() - start - 4;
+        out[start..start + INT_BYTES].copy_from_slice(&count.to_be_bytes());
+        let names_bytes = out.len() - start - INT_BYTES;
         // `other_bytes` was charged for all names above. Those that passed the filter are now in
         // `out`, whose length also counts towards the limit, so subtract them here.
         state.other_bytes = state.other_bytes.saturating_sub(names_bytes);
         // The metric counts only the names, without the length field before each.
-        self.meter.read(path, names_bytes - 4 * count as usize);
+        self.meter.read(path, names_bytes - INT_BYTES * count as usize);
         Ok(())
     }
 
