@@ -111,7 +111,8 @@ fn check_sasl_is_optional(config: &ServerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Counts the checks of the scheme `ensemble`.
+/// Updates the metrics of the authentication scheme `ensemble`, in which a client states the name
+/// of the ensemble that it expects.
 struct NameChecks(Mutex<Recorder>);
 
 impl fmt::Debug for NameChecks {
@@ -188,12 +189,13 @@ fn unreadable(option: &str, path: &Path, error: &std::io::Error) -> String {
     .to_string()
 }
 
-/// Returns a system property: one that is given, or one that a JVM would set.
+/// Returns a Java system property: the configured value, or else the value that a JVM would set by
+/// itself, such as `user.home`.
 fn property(config: &ServerConfig, name: &str) -> Option<String> {
     config.properties.0.get(name).cloned().or_else(|| system::property(name))
 }
 
-/// Returns what the properties say about Kerberos.
+/// Returns the Kerberos settings from the `java.security.krb5.*` system properties.
 pub(crate) fn kerberos_settings(config: &ServerConfig) -> Settings {
     Settings::of(&|name| property(config, name))
 }
@@ -303,7 +305,8 @@ pub(crate) fn open_section<T, E: fmt::Display>(
     Ok(opened)
 }
 
-/// Returns how clients authenticate.
+/// Returns the server side of the SASL mechanism for clients, with the credentials that it checks.
+/// Returns `None` if SASL is not configured for clients.
 fn find_acceptor(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
     match read_acceptor(config, &path) {
@@ -316,8 +319,8 @@ fn find_acceptor(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSo
     }
 }
 
-/// As in ZooKeeper, a missing `Server` section is not an error: the file may be only for quorum
-/// authentication.
+/// Opens the section for clients in the JAAS file at `path`. As in ZooKeeper, a missing `Server`
+/// section is not an error, because the file may be only for quorum authentication.
 fn read_acceptor(
     config: &ServerConfig,
     path: &Path,

@@ -70,7 +70,8 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
 pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     let context = Arc::new(Context::open(options, side).map_err(|error| invalid_option(&error))?);
     log_remarks(&context);
-    // `preflight` shows these, too.
+    // Log expiring certificates and file problems when the context is opened, so that `oxkeeper
+    // preflight`, which runs no health checks, shows them too.
     for finding in check_certificates(&[certificate_status(&context, false)], clock::now().wall_ms)
     {
         warn!("{}: {}", finding.message, finding.remedy);
@@ -97,7 +98,8 @@ pub fn quorum_context() -> Option<Arc<Context>> {
     active_contexts().into_iter().find(|context| context.side() == Side::Both)
 }
 
-/// Returns a context's certificate lifetimes and file problems, for the health checks.
+/// Returns a context's certificate lifetimes and file problems, for the health checks. `is_serving`
+/// says whether this server is currently serving as part of a quorum.
 pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateStatus {
     let purpose = match (context.options().family(), context.side()) {
         (Family::Client, _) => "the client port",

@@ -23,8 +23,9 @@ use std::time::Duration;
 /// Limit on the unsent bytes in a socket's kernel buffer. The rest of a large reply stays in user
 /// space, where all clients that read the same data share one copy.
 const MAX_KERNEL_UNSENT_BYTES: u32 = 128 << 10;
-/// Clients with a longer round trip are exempt from that limit: a high-latency link stays saturated
-/// only if the kernel has data to send while the reactor is busy.
+/// [`MAX_KERNEL_UNSENT_BYTES`] applies only to clients whose round trip is at most this long. A
+/// link with a higher latency stays saturated only if the kernel has enough data to send while the
+/// reactor is busy.
 const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 /// Pause before retrying an accept that failed for lack of descriptors. The retry needs a timer,
 /// because the connection that is still in the backlog causes no new poll event.
@@ -43,6 +44,7 @@ pub(crate) struct ClientPort {
     /// When to call `accept` next; `None` if no connection is known to be waiting.
     accept_at_ms: Option<u64>,
     pending_rebind: Option<Rebind>,
+    /// Accepts from `listener`, and refuses clients when file descriptors are scarce.
     reserve: FdReserve,
 }
 
@@ -153,7 +155,7 @@ impl ClientPort {
         self.accept_at_ms = Some(at_ms);
     }
 
-    /// Returns whether connections may be waiting, and clears that flag.
+    /// Returns whether the time set by [`Self::schedule_accept`] has come, and clears it if so.
     pub(crate) fn is_accept_due(&mut self, now_ms: u64) -> bool {
         self.accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
     }
@@ -184,6 +186,8 @@ impl ClientPort {
             }
         };
 
+        // On the secure port, the configured limits are only checked here. The connection counts
+        // towards the handshake limits until its handshake is complete.
         let admission = match &self.handshake_limits {
             None => self.limits.admit(peer.ip()),
             Some(limits) => self.limits.check(peer.ip()).and_then(|()| limits.admit(peer.ip())),
@@ -221,7 +225,7 @@ impl ClientPort {
         }
     }
 
-    /// Moves to another address in the next turn.
+    /// Schedules a move of the port to `address`, which [`Self::rebind_if_due`] performs.
     pub(crate) fn schedule_rebind(&mut self, address: SocketAddr, now_ms: u64) {
         self.pending_rebind = Some(Rebind { address, at_ms: now_ms });
     }
@@ -230,7 +234,8 @@ impl ClientPort {
         self.pending_rebind = None;
     }
 
-    /// Stops listening, until the next [`Self::schedule_rebind`].
+    /// Closes the listener, and clears any reported failure of this port. A later
+    /// [`Self::schedule_rebind`] opens it again.
     pub(crate) fn close(&mut self, services: &Services) {
         if let Some(address) = self.address() {
             info!("Closing the client port {address}: it was removed from the server.N line");

@@ -1,5 +1,8 @@
 //! The socket-level state of a client connection: its stream, read buffer, readiness flags and
 //! phase. Protocol state, such as the session and watches, lives in `oxkeeper_replica`'s `Front`.
+//!
+//! A *slot* is the reusable index of a connection in its reactor. A *time slice* is the time for
+//! which one connection is read before the next one.
 
 use crate::clients::deadlines::ConnectionId;
 use oxkeeper_auth::Identity;
@@ -19,8 +22,8 @@ pub(crate) enum Phase {
     Handshake,
     /// A four-letter command is being answered. Nothing more is read.
     FourLetterCommand,
-    /// The last output is being sent, usually the answer to a four-letter command. The connection
-    /// then lingers. A shutdown and a reload also close connections this way.
+    /// The last output is being sent, usually the answer to a four-letter command.
+    /// [`Self::Lingering`] follows. A shutdown and a reload also close connections this way.
     Responding,
     /// The connection is closed when everything has been sent.
     Closing,
@@ -54,6 +57,7 @@ impl Phase {
 /// The times that the deadline of a connection is computed from.
 #[derive(Clone, Copy)]
 pub(crate) struct ActivityTimes {
+    /// When the connection was accepted, on the monotonic clock.
     pub start_ms: u64,
     /// When bytes were last received or sent. Sending only watch events does not count, unless the
     /// server has stopped reading the connection and so cannot see the client's pings.
@@ -65,8 +69,8 @@ pub(crate) struct ActivityTimes {
 pub(crate) enum DeadlineKind {
     /// The deadline for establishing a session. When it is due, the idle timeout takes its place.
     Initial,
-    /// The idle timeout of a silent client that is sent watch events. It may be due before the
-    /// initial deadline.
+    /// The idle timeout of a client that sends nothing but receives watch events. It is scheduled
+    /// separately, because the session timeout may end before the initial deadline.
     Idle,
     /// The deadline for the peer of a closing connection to read the remaining output.
     Final,
@@ -76,7 +80,8 @@ pub(crate) struct Connection {
     pub stream: Stream,
     pub input: ReadBuffer,
     pub peer: SocketAddr,
-    /// Counts the connection in the limits, until a four-letter command has been answered.
+    /// Counts the connection towards `maxClientCnxns` and `maxCnxns` until it is dropped. `None` in
+    /// [`Phase::Lingering`].
     pub admission: Option<Admission>,
     /// Distinguishes this connection from others that had the same slot.
     pub serial: u64,
@@ -92,12 +97,14 @@ pub(crate) struct Connection {
     pub is_closed_by_peer: bool,
     /// The connection is in one of the reactor's ready queues.
     pub is_in_ready_queue: bool,
-    /// It used up its last time slice, so it is read after the other connections.
+    /// The connection used up its last time slice, so it is read after the other connections.
     pub is_heavy: bool,
     pub deadline: DeadlineKind,
-    /// Boxed, because only four-letter commands use it.
+    /// Accounts for the memory of a four-letter command's response until the connection is dropped.
+    /// Boxed, so that it takes little space in all other connections.
     pub unsent_response: Option<Box<UnsentResponse>>,
-    /// Dropped with the connection, which cancels its pending four-letter command.
+    /// The thread that answers a four-letter command holds a weak reference to this token. When the
+    /// connection is dropped, that thread sees the token gone and cancels the command.
     pub liveness_token: Option<Arc<()>>,
 }
 

@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 
 /// The limit on connections that wait for their first bytes. A new one replaces the oldest.
 const MAX_WAITING: usize = 16;
+/// How long a connection may wait for its first four bytes before it is refused.
 const MAX_WAIT_MS: u64 = 1000;
 /// Interval for peeking at the waiting connections, which are not registered with a poll.
 const POLL_INTERVAL_MS: u64 = 10;
@@ -37,7 +38,9 @@ pub(super) struct FdReserve {
 struct Unclassified {
     stream: Stream,
     peer: SocketAddr,
+    /// How many file descriptors were left when the connection was accepted.
     headroom: DescriptorHeadroom,
+    /// The monotonic instant at which the connection is refused if its first bytes are incomplete.
     until_ms: u64,
 }
 
@@ -96,6 +99,8 @@ impl FdReserve {
         })?;
         let classified = self.waiting.remove(at)?;
 
+        // A command with a long response can hold its descriptor for longer, so it has its own
+        // condition on the free descriptors.
         let is_admitted = command.is_some_and(|command| {
             !has_long_response(command) || classified.headroom.admits_long_command()
         });

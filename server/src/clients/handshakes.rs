@@ -36,8 +36,8 @@ const SCRATCH_BYTES: usize = 16 << 10;
 const MAX_HANDSHAKES: usize = 16_384;
 /// Per-thread limit on the memory for partially received handshake messages.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
-/// Reads per event when discarding the input of a rejected client. A client that sends more is
-/// closed by its timeout.
+/// The limit on reads per poll event while the input of a rejected client is discarded. If the
+/// client has sent more, the rest stays unread, and the handshake timeout closes the connection.
 const DISCARDED_READS: usize = 16;
 /// Nice increment of the handshake threads.
 const NICENESS: i32 = 10;
@@ -143,7 +143,8 @@ impl Handshakes {
         }
     }
 
-    /// Submits a connection from the secure port. Returns false if the accept queue was empty.
+    /// Begins the handshake if the secure port has accepted a connection. Returns false if no
+    /// connection could be accepted, so that the caller stops accepting.
     pub(crate) fn submit_accepted(&self, outcome: AcceptOutcome, recorder: &Recorder) -> bool {
         match outcome {
             AcceptOutcome::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
@@ -166,17 +167,19 @@ struct HandshakeThread {
     wakeup: Arc<Wakeup>,
     /// Indexed by slot, which is also the poll token.
     clients: Vec<Option<Client>>,
-    /// Clients whose handshakes have not started. Those in progress have priority, so that in a
-    /// burst handshakes complete steadily instead of all at the end.
+    /// The slots of the clients whose handshakes have not started. Handshakes in progress have
+    /// priority, so that in a burst they complete steadily instead of all at the end.
     not_started: VecDeque<u32>,
     free_slots: Vec<u32>,
     next_serial: u64,
     deadlines: Deadlines,
-    /// Total busy time of this thread, which does not count towards handshake timeouts.
+    /// The total time that this thread has spent working. It does not count towards handshake
+    /// timeouts, so that clients do not time out merely because the thread is overloaded.
     busy_time: Duration,
-    /// The partially received handshake messages of all clients.
+    /// The total size of the partially received handshake messages of this thread's clients.
     buffered_bytes: usize,
     scratch: Vec<u8>,
+    /// The reactor that got the last established connection. They are distributed round-robin.
     next_reactor: usize,
 }
 
@@ -187,6 +190,8 @@ struct Client {
     /// Application data that the client sent right after its handshake.
     plain: Vec<u8>,
     unsent: WriteBuffer,
+    /// Distinguishes this client from earlier ones in the same slot, whose deadlines may still be
+    /// queued.
     serial: u64,
     is_started: bool,
     /// A TLS alert has been sent. Further input is discarded, because closing with unread bytes
@@ -381,7 +386,8 @@ impl HandshakeThread {
                 self.clients[slot as usize] = Some(client);
                 return self.refuse(peer, &reason);
             }
-            // Its refusal has been logged already.
+            // A refused client has closed its connection. The refusal was logged when the alert was
+            // sent.
             Err(_) if client.is_refused => return self.free_slots.push(slot),
             Err(reason) => reason,
         };

@@ -72,10 +72,12 @@ struct LinePorts {
     context: Arc<ClientContext>,
     /// Whether the plaintext port came from a line, so that a later line can remove it.
     is_plain_from_line: bool,
-    /// The TLS port of the latest line.
+    /// The TLS port in the latest line, if it has one.
     secure: Option<HostPort>,
     /// Whether `secure` has yet to be passed to the reactor.
     is_secure_pending: bool,
+    /// This server's quorum and election addresses in the latest line. The TLS port must not take
+    /// one of them.
     peer_addresses: Vec<MemberAddress>,
 }
 
@@ -118,7 +120,8 @@ impl LinePorts {
 
     fn update_plain(&mut self, line: &Member) -> Option<PortChange> {
         let Some(client) = &line.client else {
-            // A line without any client port leaves this one open, as in ZooKeeper 3.9.
+            // Close the plaintext port only if an earlier line configured it and the new line has a
+            // TLS port instead. A line without any client port leaves it open, as in ZooKeeper 3.9.
             let is_removed = self.is_plain_from_line && line.secure_client.is_some();
             self.is_plain_from_line &= !is_removed;
             return is_removed.then_some(PortChange::Close(PortKind::Plain));
@@ -158,6 +161,8 @@ impl LinePorts {
         self.secure.is_none().then_some(PortChange::Close(PortKind::Secure))
     }
 
+    /// Prepares the TLS port if it is still to be opened, and returns the change for the reactor.
+    /// After a failure the port stays pending, so that it is tried again.
     fn open_pending(&mut self) -> Option<PortChange> {
         let wanted = self.secure.as_ref().filter(|_| self.is_secure_pending)?;
         match prepare(&self.config, &self.context, wanted, &self.peer_addresses) {
@@ -176,6 +181,7 @@ fn configured_peer_addresses(config: &ServerConfig) -> &[MemberAddress] {
     own.map_or(&[], |own| &own.addresses)
 }
 
+/// Loads the certificates for the TLS port `wanted`, and returns the address to bind.
 fn prepare(
     config: &ServerConfig,
     context: &ClientContext,

@@ -21,11 +21,13 @@ const REPORT_INTERVAL_MS: u64 = 60_000;
 /// The state of a rule when it was last logged.
 struct Report {
     limit: Arc<Limit>,
+    /// The total number of requests that had exceeded the rule at `at_ms`.
     exceeded: u64,
     at_ms: u64,
 }
 
-/// Starts the thread if there is a file.
+/// Installs the configured rules and starts the polling thread, if `oxkeeper.rateLimitsFile` is
+/// set.
 ///
 /// # Errors
 /// A thread cannot be spawned.
@@ -49,6 +51,7 @@ pub(crate) fn start(
 }
 
 fn run(dispatcher: &Dispatcher, path: &Path) {
+    // All reactors share one set of limits, so those of the first are those of all.
     let rates = &dispatcher.reactors[0].limits.rates;
     // `handled` is the content that was last applied, and `last` that of the previous read.
     let mut handled = Ok(dispatcher.services.config.clients.rate_limits.clone());

@@ -84,7 +84,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Returns when one of them has something to do.
+    /// Returns the earliest instant at which one of the ports has to accept or rebind.
     fn next_timer_ms(&self) -> Option<u64> {
         let next_ms = |port: &Option<ClientPort>| port.as_ref().and_then(ClientPort::next_timer_ms);
         earlier(next_ms(&self.plain), next_ms(&self.secure))
@@ -104,19 +104,21 @@ pub(crate) struct Workers {
 pub(crate) struct Reactor {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
+    /// The task queues of all reactors. This reactor's own is at `index`.
     queues: TaskQueues,
     index: usize,
     registry: Registry,
     ports: Ports,
     /// False while a reload lets new connections wait in the backlog.
     is_accepting: bool,
-    /// Whether a reload has quiesced the front.
+    /// Whether a reload has told the front to start no further requests.
     is_quiesced: bool,
     /// The reactor that gets the next accepted connection.
     next_reactor: usize,
     workers: Workers,
     recorder: Recorder,
-    /// Boxed, because a connection is moved out while it is read.
+    /// The connections, indexed by slot. Boxed, because a connection is moved out of the vector
+    /// while it is read, and moving a pointer is cheap.
     connections: Vec<Option<Box<Connection>>>,
     outputs: Outputs,
     ready: ReadyQueues,
@@ -134,11 +136,13 @@ pub(crate) struct Reactor {
     front_timer_ms: Option<u64>,
     /// The connections in [`Phase::Lingering`], oldest first.
     lingering: VecDeque<ConnectionId>,
-    /// The deadline of the current poll.
+    /// The monotonic instant at which the current poll times out; `None` if it has no timeout.
     wakes_by_ms: Option<u64>,
-    /// When the thread last woke up more than half a tick after `wakes_by_ms`. It could not read
-    /// during that delay, so idle timeouts count from this time at the earliest.
+    /// When the thread last woke up more than half a `tickTime` after `wakes_by_ms`, which counts
+    /// as a pause of the process. It could not read pings during that pause, so idle timeouts count
+    /// from this instant at the earliest.
     last_late_wakeup_ms: u64,
+    /// A reusable buffer for the tasks being run; empty between turns.
     tasks: Vec<ReactorTask>,
     scratch: Vec<u8>,
     next_serial: u64,
@@ -300,6 +304,8 @@ impl Reactor {
             let arrival = &mut self.ready.arrivals[slot as usize];
             arrival.event_ms = arrival.event_ms.min(now.mono_ms);
 
+            // Flow control may forbid reading this connection. The new input may then contain
+            // pings, so the front must know about it to keep the session alive.
             let is_unread = !front.may_read(slot, self.outputs.pending_bytes(slot));
             if is_unread && may_have_pings(now, front, slot, connection) {
                 front.record_unread_input(now, slot);
@@ -423,9 +429,10 @@ impl Reactor {
         }
     }
 
-    /// Closes idle connections: nothing was read, and nothing but events was sent, for the session
-    /// timeout. `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a
-    /// session, and the time that a closing connection may go without sending.
+    /// Closes the connections whose deadlines have passed. A connection with a session times out
+    /// if, for its session timeout plus one tick, nothing was read and only watch events were sent.
+    /// `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a session,
+    /// and the time that a closing connection may go without sending.
     fn close_idle(&mut self, now: Now, front: &mut Front) {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
@@ -481,8 +488,9 @@ fn schedule_accept(port: &mut Option<ClientPort>, at_ms: u64) {
     }
 }
 
-/// Returns how long a connection with a session may be idle. The extra tick lets a dead client's
-/// session expire first.
+/// Returns the duration for which a connection with a session may be idle. It is one `tickTime`
+/// longer than the session timeout, so that the session of a dead client expires before its
+/// connection times out.
 fn idle_timeout_ms(services: &Services, front: &Front, slot: u32) -> u64 {
     front.timeout_ms(slot) + u64::from(services.config.tick_time_ms)
 }

@@ -52,7 +52,8 @@ pub(crate) fn start(
 
 fn run(tasks: &TaskQueues, steps: &Mutex<Receiver<Step>>) {
     let mut log_limiter: LogLimiter = LogLimiter::default();
-    // The lock is held while waiting, and not during a step.
+    // One thread at a time holds the lock and waits for a step. The braces release the lock before
+    // the step runs, so that the threads work in parallel.
     while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
         step.run();
         if tasks[reactor].push(ReactorTask::SaslResult(step)).is_err()

@@ -17,8 +17,10 @@ const MAX_TASKS: usize = 1 << 16;
 
 /// A task that another thread gives to a reactor.
 pub(crate) enum ReactorTask {
+    /// Takes over a new connection.
     Serve(Accepted),
-    /// For the first reactor, which has the listeners.
+    /// Opens, moves or closes a client port. It is sent only to the first reactor, which owns the
+    /// listeners.
     ChangePort(PortChange),
     /// Closes the connections of a port that has been removed.
     Disconnect(PortKind),

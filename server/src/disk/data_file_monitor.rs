@@ -28,6 +28,7 @@ pub(crate) fn run(
     let writes = &dispatcher.services.health.disk_writes;
     // The last committed transaction as it is recorded in `oxkeeper.epochs`.
     let mut recorded = None;
+    // Whether the previous round postponed recording the last committed zxid.
     let mut is_deferred = false;
 
     loop {

@@ -29,7 +29,8 @@ pub(crate) enum CheckDepth {
     Full,
 }
 
-/// A reload holds this lock until the exec, so that no repair is in progress then.
+/// The checker, behind a lock that allows one check or repair at a time. A reload holds the lock
+/// until it executes the new binary, so that no repair is in progress at that moment.
 pub(crate) type SharedIntegrityChecker = Arc<Mutex<IntegrityChecker>>;
 
 pub(crate) struct IntegrityChecker {
@@ -139,7 +140,8 @@ pub(crate) fn find_corruption(dispatcher: &Dispatcher) -> Option<Corruption> {
     unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
 }
 
-/// Reports corruption in the log and in health.
+/// Logs the corruption and reports it to the health checks, unless an earlier one is still
+/// unrepaired. Returns a record of it, whose `since_ms` is that of the earlier one in that case.
 pub(crate) fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruption {
     let health = &dispatcher.services.health;
     let earlier = health.file_corruption().filter(|it| it.repair != Repair::Done);

@@ -13,7 +13,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
-/// The real disk, which also remembers the files of its locks.
+/// A [`Disk`] that passes all operations to the real file system, and remembers the open lock files
+/// so that a reload can pass them to the new binary.
 pub(crate) struct LockingDisk {
     disk: DiskRef,
     /// Weak, so that dropping the store releases its locks.
@@ -52,7 +53,8 @@ impl LockingDisk {
 
 impl Disk for LockingDisk {
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        // On failure, retry through the real disk, which classifies the error.
+        // If locking fails, try again through `RealDisk`, which interprets the error, so that the
+        // caller gets the same result as without this wrapper.
         self.find_or_lock(path).map(|file| Some(Lock::new(file))).or_else(|_| self.disk.lock(path))
     }
 

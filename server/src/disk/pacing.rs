@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 /// Bulk I/O runs at full speed when no transaction was applied for this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// The limit on one sleep between two pieces of work.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
-/// Paces one job.
+/// Throttles one background job, such as a snapshot or a purge.
 pub(super) struct Pacer<'a> {
     dispatcher: &'a Dispatcher,
     /// The tree's last zxid at the previous check. A change shows that clients are writing.
@@ -45,7 +46,8 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// If clients are writing, sleeps for a percentage of the time since the last pause.
+    /// If clients are writing, sleeps for `percent` percent of the time that the job has worked
+    /// since its last pause. Returns the pace for the next piece of work.
     pub(super) fn pause(&mut self, percent: u32) -> Pace {
         let pace = self.pace();
         if pace == Pace::Background {

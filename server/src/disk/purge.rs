@@ -19,7 +19,8 @@ use std::time::{Duration, UNIX_EPOCH};
 const PAUSE_PERCENT: u32 = 200;
 /// The store's lock is not fair. This gap between two files lets a waiting thread take it.
 const LOCK_GAP: Duration = Duration::from_micros(100);
-/// How often to check whether the release queue has room again.
+/// How often to check for room in the release queue, which holds the deleted files whose disk space
+/// is still being freed in steps.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn purge(dispatcher: &Dispatcher) {
@@ -44,7 +45,8 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     loop {
         let Some(unverified) = store().next_unverified_snapshot(keep)? else { break };
         let outcome = read_back(&disk, &unverified.path, &mut || pause().map(drop));
-        // An interrupted verification says nothing about the file.
+        // Exit here if the server is stopping. The shutdown may have interrupted the verification,
+        // and that failure must not be recorded as a corrupt snapshot.
         pause()?;
         store().record_verification(unverified, outcome.map(drop));
     }

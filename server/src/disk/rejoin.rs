@@ -11,7 +11,7 @@ use oxkeeper_ledger::trim_interval_bytes;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 
-/// The approximate size of the batches in which Zab commits a DIFF.
+/// The approximate size of the batches in which a learner applies the transactions of a DIFF.
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Replaces the tree by a placeholder, until the end of the transaction writer's current step.
@@ -30,7 +30,9 @@ pub(super) fn release_tree(dispatcher: &Dispatcher) {
     return_freed_memory();
 }
 
-/// Reports a barrier to the core, which may apply a batch of a DIFF in response.
+/// Tells the core that the barrier with the number `step` has been reached. The core may apply a
+/// batch of a DIFF in response. From time to time this also *trims*: it returns freed heap memory
+/// to the system.
 pub(super) fn complete_barrier(dispatcher: &Dispatcher, now: Now, step: u64) {
     let before = dispatcher.tree().last_zxid();
     dispatcher.handle(now, [Input::Done { step }]);

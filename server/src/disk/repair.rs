@@ -10,7 +10,8 @@ use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use std::io;
 use std::time::{Duration, Instant};
 
-/// Timeout for the writer to roll the log, and for the logged transactions to be committed.
+/// The timeout for each wait of a repair: for the transaction writer to begin a new log file or to
+/// pause, and for the tree to apply the logged transactions.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Repairs the data files. `log` is `Some` if the caller is the transaction writer, which rolls the
@@ -62,6 +63,10 @@ impl RepairHooks for ServerHooks<'_> {
 
     fn wait_for_tree(&mut self) -> io::Result<TreeState> {
         let dispatcher = self.dispatcher;
+        // A serving member's tree holds only committed transactions, so it is enough to wait until
+        // the tree has applied all that is durable. Otherwise pause the writer, so that no role
+        // change replaces the tree during the repair. If the caller is the writer, neither is
+        // necessary.
         if self.log.is_none() {
             let through = unpoisoned(dispatcher.services.store.lock()).last_synced();
             let is_serving = || dispatcher.services.status.get().is_serving();

@@ -123,12 +123,16 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
         .last_zxid
         .ok_or_else(|| invalid("the snapshot does not record its last zxid".to_owned()))?;
 
+    // The stored digest can be compared only if digests are enabled, it has our digest version, and
+    // it was taken at the snapshot's last zxid.
     let expected = end.digest.filter(|digest| {
         config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
     });
     if let Some(digest) = expected
         && digest.digest != tree.digest()
     {
+        // The digest of a non-ASCII path depends on the charset of the JVM that computed it. With
+        // such paths, a mismatch does not prove corruption, so it only causes a warning.
         if !tree.has_non_ascii_path() {
             return Err(invalid(format!(
                 "snapshot digest mismatch: computed {:#x}, expected {:#x}",

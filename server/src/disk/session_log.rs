@@ -18,8 +18,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Delay after each write. It batches the records of a connection storm, and saves the reactors
-/// from waking the thread.
+/// The sleep after each write of the file. Records that arrive meanwhile are written together, and
+/// the client I/O threads need not wake this thread for each of them.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Converts connection events into session records.
@@ -75,7 +75,8 @@ pub(crate) fn last_logged_ms(directory: &Path) -> Option<i64> {
 /// Writes entries until the queue is closed.
 pub(crate) fn run(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
-    // Beside the logs, so that the same permissions guard both.
+    // The file is kept beside the transaction logs, so that the same directory permissions protect
+    // both.
     let directory = services.config.log_dir();
     let mut writer = Writer::new(&(services.data.clone() as DiskRef), &directory, FILE_BYTES);
     // While the tree is being replaced, it is unknown which sessions exist, so all count as open.

@@ -45,7 +45,8 @@ pub(crate) struct Job {
     view: View,
     zxid: Zxid,
     digest: u64,
-    /// The free space that the snapshot must leave for the transaction log.
+    /// For an optional snapshot, the free disk space that it must leave for the transaction log.
+    /// `None` for a snapshot that may use all space.
     log_space_bytes: Option<u64>,
     /// Receives the outcome if a caller waits for it.
     done: Option<SyncSender<io::Result<WrittenSnapshot>>>,
@@ -63,9 +64,11 @@ impl Job {
 /// State shared between the snapshot thread and its callers.
 #[derive(Default)]
 struct SnapshotState {
-    /// Set by the caller that starts a snapshot, which excludes all other callers.
+    /// Whether a snapshot is queued or being written. It works as a lock: only the caller that
+    /// changes it to true may submit a job, and the snapshot thread clears it afterwards.
     is_running: AtomicBool,
-    /// Grows when the running snapshot is overdue, which reduces its throttling.
+    /// The index into the throttling tables. It grows when the running snapshot is overdue, which
+    /// shortens the sleeps. Values beyond the last index count as the last.
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is abandoned.
     is_cancelled: AtomicBool,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Memory limit for the old znode versions that one stream retains. Beyond it, the stream spills to
 /// disk.
 const MAX_SAVED_BYTES: usize = 64 << 20;
-/// How long to wait for the tree to apply what is committed.
+/// How long to wait for the tree to apply the committed transaction that the snapshot must include.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl SharedTree for Dispatcher {

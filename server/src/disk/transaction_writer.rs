@@ -48,7 +48,8 @@ pub struct ReplayStats {
     pub bytes: u64,
     /// The number of log files that were read.
     pub logs: usize,
-    /// The tree's digest does not match that of the last transaction.
+    /// After the replay, the tree's digest did not match the digest that was logged with the last
+    /// transaction.
     pub has_diverged: bool,
 }
 
@@ -76,7 +77,8 @@ pub(crate) struct TransactionWriter {
     pub snapshots: SnapshotRequests,
     /// Sends preallocation jobs to [`preallocate`].
     pub preallocations: SyncSender<ZeroAhead>,
-    /// Seeds the random limits of the snapshot schedule.
+    /// Seeds the random choice of the transaction count and log size at which the next snapshot is
+    /// taken.
     pub seed: u64,
     pub replayed: ReplayStats,
     /// The files in which an ensemble member stores its dynamic configuration.
@@ -231,7 +233,8 @@ impl TransactionWriter {
         observe_waits(&recorder, Summary::SyncProcessorQueueAndFlushTime, entries, synced_ms);
     }
 
-    /// Records that this member has made proposals durable.
+    /// Records the latency metrics for proposals that this member has made durable and now
+    /// acknowledges.
     fn record_acknowledgement(&self, entries: &[LogEntry], through: Zxid, now: Now) {
         let services = &self.dispatcher.services;
         let status = services.status.get();

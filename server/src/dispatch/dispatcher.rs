@@ -51,10 +51,12 @@ use std::thread::Thread;
 pub(crate) const MAX_REACTORS: usize = 64;
 /// A learner stops reading from the leader while more than this many bytes wait to be logged.
 const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
-/// Replies of one batch that the applying thread sends for all sleeping reactors together. More
-/// would delay the next log fsync for longer than waking the reactors does.
+/// The thread that applies a batch may send this many replies itself, in total, instead of waking
+/// their sleeping reactors. That thread is often the transaction writer, so sending more would
+/// delay the next log fsync for longer than waking the reactors does.
 const MAX_DIRECT_REPLIES: u32 = 4;
-/// Work per acquisition of the core or tree lock, in znodes.
+/// The amount of work, counted in znodes, after which a thread releases the core or tree lock so
+/// that other threads can take it. Such a portion of work is a *slice*.
 const SLICE: usize = SliceLimits::DEFAULT.slice;
 
 pub(crate) type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
@@ -74,6 +76,8 @@ pub(crate) struct Dispatcher {
     pub is_observing: AtomicBool,
     /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
     pub file_check_trigger: Mutex<Option<mpsc::Sender<()>>>,
+    /// For each I/O thread, the time up to which its input has reached the core. Sessions expire
+    /// only up to that time.
     pub watermarks: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
@@ -83,14 +87,16 @@ pub(crate) struct Dispatcher {
     commits: Mutex<Unapplied>,
     /// Threads that wait for the core or the tree.
     waiters: Waiters,
-    /// See [`Dispatcher::register_tick_thread`].
+    /// The maintenance thread, which is unparked when the core has deferred work.
     tick_thread: OnceLock<Thread>,
     /// The shared part of each reactor's front.
     fronts: Vec<Arc<FrontShared>>,
-    /// When the oldest unapplied commit became ready; 0 if there is none.
+    /// The monotonic instant at which the oldest unapplied commit was queued; 0 if there is none.
+    /// Only ensemble members set it, for their metrics.
     commit_ready_ms: AtomicU64,
     pub acks: AckLatencyTracker,
-    /// Never contended, because it is only locked under the tree's write lock.
+    /// Records the metrics of applied transactions. The lock is hardly ever contended, because a
+    /// thread normally takes it while it holds the tree's write lock.
     apply_recorder: Mutex<ApplyRecorder>,
 }
 
@@ -223,8 +229,8 @@ impl Dispatcher {
         unpoisoned(self.waiters.wait(|| self.core.lock()))
     }
 
-    /// Locks the core. Also returns the time of acquisition, which is `now` if there was no
-    /// contention.
+    /// Locks the core. Also returns the monotonic instant at which the lock was acquired. Without
+    /// contention that is taken from `now`, which saves reading the clock.
     #[track_caller]
     fn core_since(&self, now: Now) -> (CoreGuard<'_>, u64) {
         assert_tree_not_locked();
@@ -339,8 +345,9 @@ impl Dispatcher {
         has_more
     }
 
-    /// Does the part of [`Self::handle`] that needs the core's lock. Returns whether it has
-    /// stopped at the end of a slice.
+    /// Does the part of [`Self::handle`] that needs the core's lock, and notes the remaining work
+    /// in `after`. `read` is when the inputs were read. Returns whether it has stopped at the end
+    /// of a slice, so that `inputs` may have more.
     fn handle_locked(
         &self,
         read: Now,
@@ -457,12 +464,14 @@ impl Dispatcher {
         }
     }
 
-    /// Gets the new inbox items of some fronts processed. `fronts` has one bit per reactor. The
-    /// reactors share [`MAX_DIRECT_REPLIES`] equally.
+    /// Has the new inbox items of some fronts processed, either on this thread or by waking their
+    /// reactors. Bit `n` of `fronts` selects reactor `n`. The selected reactors share
+    /// [`MAX_DIRECT_REPLIES`] equally.
     fn wake(&self, now: Now, mut fronts: u64) {
         let Some(share) = MAX_DIRECT_REPLIES.checked_div(fronts.count_ones()) else { return };
         while fronts != 0 {
             self.reactors[fronts.trailing_zeros() as usize].serve_or_wake(now, share as usize);
+            // Clear the lowest set bit.
             fronts &= fronts - 1;
         }
     }

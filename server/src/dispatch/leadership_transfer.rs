@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 /// How long a shutdown waits for outstanding client requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout for the transfer. The core normally gives up earlier, unless its lock is contended.
+/// How long a shutdown waits for the leadership transfer. The core has its own, shorter timeout, so
+/// this one matters only if the core is delayed by contention for its lock.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -69,6 +70,7 @@ pub(crate) fn before_stop(dispatcher: &Dispatcher) {
     dispatcher.services.start_draining();
     dispatcher.wake_reactors();
 
+    // Only a connection with a session has a session timeout.
     let has_clients = || {
         dispatcher
             .reactors

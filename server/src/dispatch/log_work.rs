@@ -32,7 +32,9 @@ impl LogWork {
 /// take effect at once, ahead of the queued work.
 #[derive(Default)]
 pub(crate) struct LogGate {
+    /// The writer must begin a new log file before its next append.
     must_roll: AtomicBool,
+    /// A repair forbids appends.
     is_held: AtomicBool,
     /// The writer is waiting for its disk to become writable.
     is_waiting: AtomicBool,
@@ -52,7 +54,8 @@ impl LogGate {
         self.must_roll.store(false, Ordering::SeqCst);
     }
 
-    /// While the gate is held, the writer behaves as on a full disk.
+    /// Forbids or allows appends. While they are forbidden (the gate is *held*), the writer waits
+    /// as it does for a full disk.
     pub(crate) fn set_held(&self, is_held: bool) {
         self.is_held.store(is_held, Ordering::SeqCst);
     }

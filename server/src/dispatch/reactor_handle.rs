@@ -30,9 +30,11 @@ pub(crate) trait RunningReactor: Send + Sync {
     fn reply_directly(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
 }
 
-/// Aligned so that two handles share no cache line, which x86 fetches in pairs.
+/// The parts of one reactor that other threads can use. The alignment keeps two handles from
+/// sharing a cache line; it is 128 bytes because x86 fetches 64-byte lines in pairs.
 #[repr(align(128))]
 pub(crate) struct ReactorHandle {
+    /// The front's inbox and watches, which other threads use without locking `front`.
     pub shared: Arc<FrontShared>,
     /// Locked by the reactor during each turn.
     pub front: Mutex<Front>,

@@ -6,7 +6,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-/// Written at startup, and then only by the reactor that owns the listener.
+/// The address of the TLS-only client port, and the reason if it cannot be served. It is written at
+/// startup, and then only by the client I/O thread that owns the listener.
 #[derive(Default)]
 pub(crate) struct SecurePort {
     address: Mutex<Option<SocketAddr>>,

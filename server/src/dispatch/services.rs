@@ -37,9 +37,11 @@ pub(crate) struct Services {
     pub data: Arc<DataDirectories>,
     /// The queue of entries for `oxkeeper.sessions`, which `oxkeeper history` reads.
     pub session_notes: Arc<oxkeeper_store::session_log::Queue>,
-    /// When the connections of the previous process count as ended. `None` after a reload, which
-    /// keeps them, and for a standalone server, whose sessions cannot move.
+    /// The time, in Unix milliseconds, at which the session log records the connections of the
+    /// previous process as closed. `None` after a reload, which keeps those connections, and for a
+    /// standalone server, whose sessions cannot move to another server.
     pub earlier_connections_end_ms: Option<i64>,
+    /// Lets a file repair stop the transaction writer's appends, or roll its log.
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthObservations,
@@ -50,7 +52,8 @@ pub(crate) struct Services {
     pub reports: Arc<SessionReportCounter>,
     /// Which flags of the ClickHouse Keeper extensions are offered.
     pub extensions: Arc<KeeperExtensions>,
-    /// Set by `stmk` and printed by `gtmk`. It has no other effect.
+    /// ZooKeeper's trace mask, which the four-letter command `stmk` sets and `gtmk` prints. It has
+    /// no other effect.
     pub trace_mask: AtomicI64,
     /// The address of the plaintext client port, which a reconfiguration can move or close.
     client_address: Mutex<Option<SocketAddr>>,
@@ -152,8 +155,8 @@ impl Services {
         self.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Resets the uptime and the statistics. ZooKeeper does so by creating a new server object
-    /// after each election.
+    /// Resets the uptime and the statistics when the server starts serving. ZooKeeper's are reset
+    /// at the same point, because it creates a new server object after each election.
     pub(crate) fn begin_service(&self, now_ms: u64) {
         self.serving_since_ms.store(now_ms, Ordering::Relaxed);
         self.metrics.reset_server_stats();
@@ -198,8 +201,9 @@ impl SlowSync {
         self.duration_ms.store(duration_ms, Ordering::Relaxed);
     }
 
-    /// Returns the duration of the fsync if it explains a request that has just ended after
-    /// `latency_ms`: it ended during the request, and took at least half as long.
+    /// Returns the duration of the last slow fsync if it can explain a request that has just
+    /// finished after `latency_ms`. That is so if the fsync ended while the request was waiting,
+    /// and took at least half of the request's latency.
     pub(crate) fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
         let duration_ms = self.duration_ms.load(Ordering::Relaxed);
         let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;

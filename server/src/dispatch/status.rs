@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Status {
-    /// A member that elects a leader or is being synchronised. Its tree may hold transactions that
-    /// were never committed, so it answers reads at most (`readonlymode.enabled`).
+    /// A member that is electing a leader or being synchronised. Its tree may hold transactions
+    /// that were never committed. It accepts no writes, but may answer reads with
+    /// `readonlymode.enabled`.
     Joining,
     /// A standalone server, a follower or an observer.
     Serving,
@@ -19,6 +20,7 @@ pub(crate) enum Status {
 }
 
 impl Status {
+    /// All variants in the order of their discriminants, to convert a stored `u8` back.
     const ALL: [Self; 5] =
         [Self::Joining, Self::Serving, Self::Leading, Self::LeadingWithoutClients, Self::Stopping];
 

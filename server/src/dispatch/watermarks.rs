@@ -4,6 +4,9 @@
 //! the thread that reads it is busy. Each such thread therefore publishes a watermark: the start
 //! time of its last loop iteration whose input has fully reached the core. A session expires only
 //! if its deadline is before the lowest watermark.
+//!
+//! A *turn* is one loop iteration of a reactor (client I/O thread). A *round* is a series of
+//! iterations after which a thread has seen all input that was waiting when the series began.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,7 +28,7 @@ struct Watermark {
     through_ms: AtomicU64,
     /// The start of the current round, which becomes the watermark when that round is complete.
     began_ms: AtomicU64,
-    /// Turns of a reactor that have left events in its poll.
+    /// The number of full turns so far. Every [`FULL_TURNS`] of them complete a round.
     full_turns: AtomicU64,
 }
 
@@ -42,7 +45,7 @@ impl Watermark {
 
 pub(crate) struct InputWatermarks {
     reactors: Vec<Watermark>,
-    /// `None` on a standalone server.
+    /// The watermark of the `QuorumPeer` thread; `None` on a standalone server.
     peers: Option<Watermark>,
 }
 
@@ -54,8 +57,9 @@ impl InputWatermarks {
         }
     }
 
-    /// Records that a reactor has finished the turn that began at this time. `is_full`: its poll
-    /// may have had more events than the turn took.
+    /// Records that a reactor has finished the turn that began at `began_ms`. `is_full` means that
+    /// its poll may have had more events than the turn took, so that earlier input may still be
+    /// unread.
     #[inline]
     pub(crate) fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
         let watermark = &self.reactors[reactor];
@@ -73,8 +77,8 @@ impl InputWatermarks {
         }
     }
 
-    /// Returns the lowest watermark. A sleeping thread's watermark does not advance until it is
-    /// woken.
+    /// Returns the lowest watermark, but no instant more than [`MAX_DELAY_MS`] before `now_ms`. A
+    /// sleeping thread's watermark does not advance until the thread is woken.
     pub(crate) fn through_ms(&self, now_ms: u64) -> u64 {
         let times =
             self.reactors.iter().chain(&self.peers).map(|at| at.through_ms.load(Ordering::Acquire));

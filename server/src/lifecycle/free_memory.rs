@@ -16,6 +16,7 @@ pub(super) struct FreeMemory {
     /// The memory limit of the process. `None` if it is unknown, or if an explicit
     /// `oxkeeper.maxUnsentBytes` sets the ceiling.
     limit_bytes: Option<u64>,
+    /// The monotonic instant at which the next report is due.
     next_ms: u64,
 }
 
@@ -33,6 +34,7 @@ impl FreeMemory {
         self.next_ms = now_ms + INTERVAL_MS;
 
         let free_bytes = limit_bytes.saturating_sub(tree_bytes(&dispatcher.tree()));
+        // All reactors share one budget, so it is enough to update that of the first.
         let budget = &dispatcher.reactors[0].limits.unsent;
         budget.set_free_memory(usize::try_from(free_bytes).unwrap_or(usize::MAX));
     }

@@ -18,7 +18,7 @@ pub(crate) struct Listeners {
     pub plain: Option<Listener>,
     /// The TLS-only port.
     pub secure: Option<Listener>,
-    /// Why `secure` is missing although the own `server.N` line has a TLS port.
+    /// Why the TLS port of this server's `server.N` line could not be opened, if it could not.
     pub secure_failure: Option<SecurePortFailure>,
     /// The connection limits of the plaintext port.
     pub limits: Arc<ConnectionLimits>,

@@ -43,12 +43,14 @@ pub(super) struct Maintenance {
 struct Reaper {
     options: ContainerReaping,
     search_interval_ms: u64,
-    /// Paths to delete, in reverse order.
+    /// The paths to delete, in reverse order, so that `pop` returns the next one.
     due: Vec<String>,
     /// Where the search continues once the paths in `due` are deleted; `None` if no search is
     /// running.
     search: Option<ReapCursor>,
     next_search_ms: u64,
+    /// The monotonic instant from which the rate limit allows the next deletion. It is fractional,
+    /// because the interval between two deletions can be less than a millisecond.
     next_deletion_ms: f64,
 }
 
@@ -125,6 +127,9 @@ impl Maintenance {
     /// thread may sleep.
     fn tick(&self, now: Now) -> u64 {
         let dispatcher = &*self.dispatcher;
+        // All input that arrived before the watermark has reached the core. A session may expire
+        // only if its deadline is not after the watermark, since a ping may otherwise still be
+        // unread.
         let watermark_ms = dispatcher.watermarks.through_ms(now.mono_ms);
         let (work_ms, deadline_ms) = {
             let mut core = dispatcher.core();

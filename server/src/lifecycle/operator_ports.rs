@@ -18,8 +18,10 @@ use std::sync::Arc;
 pub(super) struct OperatorPorts {
     metrics: Option<Arc<MetricsServer>>,
     admin: Option<Arc<AdminServer>>,
-    /// The listening sockets, by option, which a reload passes on.
+    /// The listening sockets, each with the name of the option that configures it. A reload passes
+    /// them to the new binary.
     pub sockets: Vec<(&'static str, Arc<TcpListener>)>,
+    /// The configured ports that could not be opened, for the health checks.
     unserved: Vec<UnservedPort>,
 }
 

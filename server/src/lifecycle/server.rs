@@ -151,8 +151,10 @@ struct Opened {
     replayed: ReplayStats,
     /// The state inherited from a reload, with the logged but unapplied transactions.
     inherited_state: Option<(InheritedState, Option<Tail>)>,
+    /// Holds the lock files of the data directories, which a reload passes on.
     locks: Arc<LockingDisk>,
     sasl_registry: Arc<SaslRegistry>,
+    /// How fast recovery was, from which the pause of a later reload is estimated.
     speed: RecoverySpeed,
 }
 
@@ -166,7 +168,8 @@ struct Server {
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
-    /// Keeps the thread of [`crate::clients::line_ports`] running.
+    /// The sender through which [`crate::clients::line_ports`] gets this server's `server.N` line.
+    /// That thread exits when all senders are dropped, so this one keeps it running.
     _own_line: mpsc::Sender<Member>,
 }
 

@@ -1,6 +1,9 @@
 //! Returns free heap memory to the operating system, which the allocator would otherwise retain.
 //! This runs after the tree or the number of sessions has shrunk substantially, and after startup
 //! or a sync with the leader.
+//!
+//! To *trim* is to return that memory. Before each trim, the tree is *shrunk*: its spare capacity
+//! is released in small steps.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::lifecycle::free_memory::tree_bytes;
@@ -9,10 +12,13 @@ use oxkeeper_tree::ShrinkCursor;
 
 /// Interval between checks of the tree's size.
 const INTERVAL_MS: u64 = 1000;
-/// Trim when the tree has shrunk by at least this many bytes and this fraction of its peak.
+/// A trim requires that the tree is smaller than its peak by at least this many bytes.
 const MIN_LOSS_BYTES: u64 = 4 << 20;
+/// A trim also requires that the tree is smaller than its peak by at least the peak divided by this
+/// number.
 const MIN_LOSS_DIVISOR: u64 = 8;
-/// Trimming locks the allocator, so wait this multiple of its duration before the next check.
+/// After a trim, the next check waits at least this many times as long as the trim took. A trim
+/// locks the allocator, so this limits the share of time for which it can block other threads.
 const TRIM_PAUSE_FACTOR: u64 = 20;
 
 pub(super) struct MemoryTrimmer {

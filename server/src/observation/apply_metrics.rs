@@ -1,4 +1,7 @@
 //! Records ZooKeeper's metrics about the transactions that are applied to the tree, once per batch.
+//!
+//! The *propagation delay* of a transaction is this server's wall clock when it applies the
+//! transaction, minus the leader's timestamp in it. A *namespace* is the first component of a path.
 
 use oxkeeper_ledger::MismatchLog;
 use oxkeeper_monitor::metrics::{Counter, Recorder, Summary, SummarySet};
@@ -67,7 +70,8 @@ impl ApplyMeter<'_> {
     }
 
     fn record_delays(&mut self) {
-        // Skips transactions from the future: a clock was set back.
+        // A negative delay is not recorded. It means that our clock is behind the leader's, or was
+        // set back.
         if self.delay_ms >= 0 {
             let recorder = self.recorder.batch();
             recorder.observe_repeated(Summary::PropagationLatency, self.delay_ms, self.delay_count);

@@ -46,7 +46,8 @@ pub(crate) fn record_proposal(
     observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - txn_time_ms);
 }
 
-/// Commits that are applied together. ZooKeeper's commit processor takes them one by one.
+/// The counts of one batch of commits that are applied together. ZooKeeper's `CommitProcessor`
+/// handles commits one by one, so its metrics are approximated from these counts.
 pub(crate) struct CommitBatch {
     start_ms: u64,
     txns: u64,
@@ -73,6 +74,7 @@ impl CommitBatch {
         for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. }))
         {
             batch.txns += 1;
+            // Only a write from a client of this server has an origin.
             let Some(origin) = &commit.origin else {
                 let time = if is_leading {
                     Summary::LocalWriteCommittedTime
@@ -126,7 +128,7 @@ impl CommitBatch {
 
 /// The limit on proposals that are timed at once.
 const MAX_TIMED: usize = 8;
-/// How long the acknowledgements of a timed proposal count.
+/// A sampled proposal is forgotten at this age, so later ACKs of it are not recorded.
 const MAX_AGE_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
@@ -142,6 +144,7 @@ pub(crate) struct AckLatencyTracker {
 struct TimedProposal {
     zxid: Zxid,
     txn_time_ms: i64,
+    /// The voters whose latency for this proposal has been recorded.
     acknowledged: Vec<Sid>,
 }
 

@@ -1,6 +1,11 @@
 //! Collects the raw observations behind the health checks: leader changes, contact with other
 //! servers, slow fsyncs, a full disk and clock skew. Threads record them cheaply as they work, and
 //! `operator::health` evaluates them.
+//!
+//! A `_ms` value is an instant on the monotonic clock unless its comment says that it is a
+//! duration. The *propagation delay* of a transaction is this server's wall clock when it applies
+//! the transaction, minus the leader's timestamp in it. A large delay can mean clock skew or
+//! replication lag.
 
 mod clock;
 mod connections;
@@ -42,14 +47,17 @@ pub(crate) use limits::{LimitObservations, Resources};
 const MAX_LEADER_CHANGES: usize = 16;
 /// Slow fsyncs at most this far apart count as one episode.
 const MAX_SLOW_FSYNC_GAP_MS: u64 = 60_000;
-/// After this long without a packet from the leader or a commit, delayed transactions are expected.
-/// It is well below the threshold for reporting clock skew.
+/// The duration of a *stall*: no packet arrives from the leader, or a pending write is not
+/// committed. Transactions pile up during a stall and are applied late, so their propagation delay
+/// is no evidence of clock skew. The value is well below the threshold for reporting skew.
 const STALL_MS: u64 = 5_000;
-/// How long after such a stall the delayed transactions may still be arriving.
+/// For this duration after a stall, propagation delays above [`STALL_MS`] are ignored, because the
+/// transactions that piled up may still be arriving.
 const BACKLOG_MS: u64 = 3_000;
 
 /// The health observations that the core does not track itself.
 pub(crate) struct HealthObservations {
+    /// When this server instance started.
     pub started_ms: u64,
     pub pause_tracker: PauseTracker,
     pub limits: LimitObservations,
@@ -61,11 +69,14 @@ pub(crate) struct HealthObservations {
     /// Whether this server has served under a configuration that lists it.
     has_served_as_member: AtomicBool,
     commits: Mutex<CommitProgress>,
-    /// The transactions up to this zxid are replayed history, and not traffic.
+    /// The last zxid that was in the log when this member began to serve. Transactions up to it may
+    /// be old, so their propagation delay is not recorded. `i64::MAX` excludes all transactions,
+    /// while a member is not serving. `i64::MIN` excludes none, on a standalone server.
     replayed_through: AtomicI64,
     /// Until this time, a backlog explains late transactions, so they do not indicate clock skew.
     backlog_until_ms: AtomicU64,
     service: Mutex<ServiceLog>,
+    /// What the election connections have shown about each other server.
     contacts: Mutex<BTreeMap<Sid, PeerContact>>,
     /// When the leader or observer master last sent a packet; 0 if never.
     last_leader_contact_ms: AtomicU64,
@@ -75,6 +86,7 @@ pub(crate) struct HealthObservations {
     directory_problem: Mutex<Option<DirectoryProblem>>,
     /// When the running fsync began; 0 if none is running.
     fsync_started_ms: AtomicU64,
+    /// The latest episode of fsyncs that exceeded `fsync.warningthresholdms`.
     slow_fsyncs: Mutex<FsyncFacts>,
     fsync_median: Mutex<FsyncMedian>,
     clock: Mutex<ClockLog>,
@@ -82,16 +94,20 @@ pub(crate) struct HealthObservations {
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
     /// The number of SASL authentications that failed because there is no JAAS section for clients.
     sasl_without_jaas: AtomicU64,
+    /// How long each health check has been failing.
     history: Mutex<HealthHistory>,
     /// The configuration at the last check, with wildcard addresses replaced by known hosts.
     resolved_config: Mutex<Option<Config>>,
 }
 
+/// Whether the server is serving, and its recent leader changes.
 struct ServiceLog {
     is_serving: bool,
+    /// When `is_serving` last changed, or else when the server started.
     since_ms: u64,
     /// The epoch of the last leader.
     epoch: Option<i64>,
+    /// The instants of the latest unplanned leader changes, oldest first.
     leader_changes_ms: Vec<u64>,
 }
 
@@ -141,6 +157,8 @@ impl HealthObservations {
         now_ms: u64,
     ) -> EnsembleFacts {
         let learners = peer.learners();
+        // The lag of learners is measured against the last transaction that they were sent. A
+        // leader sends proposals, while an observer master passes on only committed transactions.
         let last_sent =
             if peer.role() == Role::Leading { peer.last_proposed() } else { peer.last_committed() };
         let served = if peer.is_serving() { &learners[..] } else { &[] };
@@ -210,6 +228,8 @@ impl HealthObservations {
 
     pub(crate) fn fsyncs(&self, config: &ServerConfig, now_ms: u64) -> FsyncFacts {
         let threshold_ms = config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs();
+        // An operator who has set `fsync.warningthresholdms` has defined what is slow, so the fixed
+        // limit on the median then does not apply.
         let is_median_slow = !config.storage.is_fsync_threshold_set
             && unpoisoned(self.fsync_median.lock()).is_slow(now_ms);
         let running_since_ms = load_time(&self.fsync_started_ms);
@@ -230,7 +250,8 @@ impl HealthObservations {
         unpoisoned(self.clock.lock()).needs_measurement(now_ms)
     }
 
-    /// Records how far this clock is ahead of the leader's; `None` if the leader has not said.
+    /// Records by how many milliseconds this server's wall clock is ahead of the leader's.
+    /// `ahead_ms` is `None` if the leader did not answer the request for its time.
     pub(crate) fn record_clock_skew(&self, now_ms: u64, ahead_ms: Option<i64>) {
         unpoisoned(self.clock.lock()).record_measurement(now_ms, ahead_ms);
     }
@@ -259,7 +280,8 @@ impl HealthObservations {
         assess(facts, &mut unpoisoned(self.history.lock()))
     }
 
-    /// Replaces the wildcard addresses of a configuration with the hosts of earlier ones.
+    /// Returns `config` with each wildcard address (such as `0.0.0.0`) replaced by the host that an
+    /// earlier configuration had for that member. Remembers the result for the next call.
     fn with_known_hosts(&self, startup_config: &EnsembleConfig, config: &Config) -> Config {
         let mut resolved_config = unpoisoned(self.resolved_config.lock());
         let now = resolved_config.as_ref().map_or_else(
@@ -290,7 +312,7 @@ impl HealthObservations {
     pub(crate) fn role_changed(&self, peer: &Peer, is_serving: bool, now_ms: u64) {
         let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
         self.replayed_through.store(through, Ordering::Relaxed);
-        // The next leader has another clock.
+        // Discard the delay samples: they compare our clock with that of the previous leader.
         unpoisoned(self.clock.lock()).role_changed(now_ms);
         if is_serving {
             self.leader_found(peer.epoch(), peer.counts().last_cause, now_ms);
@@ -310,7 +332,8 @@ impl HealthObservations {
         }
     }
 
-    /// Returns the last transaction that is replayed history.
+    /// Returns the zxid up to which the propagation delay of transactions must not be recorded. It
+    /// is `i64::MAX` while a member is not serving, and `i64::MIN` on a standalone server.
     pub(crate) fn replayed_through(&self) -> Zxid {
         Zxid(self.replayed_through.load(Ordering::Relaxed))
     }
@@ -330,11 +353,13 @@ impl HealthObservations {
         since_ms
     }
 
+    /// Ignores large propagation delays for the next [`BACKLOG_MS`].
     fn expect_backlog(&self, now_ms: u64) {
         self.backlog_until_ms.fetch_max(now_ms + BACKLOG_MS, Ordering::Relaxed);
     }
 
-    /// Records what the inputs of a member tell about other members.
+    /// Extracts health evidence from the inputs that the peer thread passes to the core. An
+    /// outgoing link always leads to this server's leader or observer master.
     pub(crate) fn record_peer_inputs(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
@@ -373,6 +398,8 @@ impl HealthObservations {
     }
 
     fn record_notification(&self, from: Sid, message: &[u8], now_ms: u64) {
+        // A notification can carry the sender's configuration, which the health checks compare with
+        // ours.
         let announced = Notification::decode(message).ok().and_then(|it| it.config?.ok());
 
         let mut contacts = unpoisoned(self.contacts.lock());
@@ -408,7 +435,8 @@ impl HealthObservations {
         let started_ms = self.fsync_started_ms.swap(0, Ordering::Relaxed);
         unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(started_ms));
 
-        // Ignore an fsync that only seems slow because the process was paused.
+        // Ignore an fsync that began before the last process pause ended. The pause, and not the
+        // disk, may have made it slow.
         let was_awake = |slow_ms: &u64| self.pause_tracker.since_ms(now_ms) + slow_ms <= now_ms;
         let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
 

@@ -8,7 +8,8 @@ use oxkeeper_replica::core::{Core, CoreCounts};
 use oxkeeper_replica::meter::namespace;
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
-/// Smaller batches finish within the clock's resolution, so they are not timed.
+/// The clock is read again only after a batch with more inputs than this. A smaller batch finishes
+/// within a millisecond, the resolution of the metrics.
 pub(crate) const MIN_TIMED_INPUTS: u64 = 16;
 
 /// Interval between warnings about one quota that stays exceeded.
@@ -61,7 +62,8 @@ struct QuotaWarning {
 }
 
 impl PreparationRecorder {
-    /// Starts from zero, so that the first batch counts the election that is already running.
+    /// Creates a recorder whose previous counters are zero, and not the core's current ones. A new
+    /// core has already begun an election, which the first batch thus adds to the metrics.
     pub(crate) fn new(metrics: &Metrics, is_member: bool) -> Self {
         Self {
             metrics: metrics.clone(),

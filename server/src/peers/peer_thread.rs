@@ -101,8 +101,10 @@ pub struct Peers {
     max_unidentified: usize,
     /// The id of the next learner's link.
     next_link: u64,
+    /// Reads the `oraclePath` file, which decides whether one of two voters may continue alone.
     oracle: Oracle,
-    /// Gets this server's line of each active configuration, for the client ports.
+    /// Sends this server's `server.N` line to the thread that manages the client ports, whenever a
+    /// configuration becomes active.
     own_line: Sender<Member>,
     /// A reusable buffer; empty between iterations.
     tasks: Vec<Task>,
@@ -214,6 +216,8 @@ impl Peers {
         self.readers.close_all();
     }
 
+    /// Returns the longest duration for which the next poll may sleep. `peers::timers` has the
+    /// reason for each value.
     fn max_sleep_ms(&self, tick_ms: u32) -> u64 {
         if self.readers.is_leader_paused() {
             LOG_BEHIND_SLEEP_MS
@@ -242,6 +246,8 @@ impl Peers {
             .flatten()
             .min()
             .map_or(max_sleep_ms, |at_ms| at_ms.saturating_sub(now_ms).min(max_sleep_ms));
+        // While this thread sleeps, the maintenance thread ticks its pause detector, so that a long
+        // sleep does not look like a pause of the process.
         self.links.pause_ticks.accept_until(now_ms + wait_ms);
 
         let has_finished = || {

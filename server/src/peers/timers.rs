@@ -2,6 +2,10 @@
 //! are in `crates/zab/src/timers.rs`, and the configurable ones in `EnsembleConfig`.
 //!
 //! Run the fault matrix after any change.
+//!
+//! All `_MS` constants here are durations. To *dial* is to open a connection to another server. A
+//! *notification* is a vote on the election port. Of two servers, the one with the higher id opens
+//! the election connection; if the other dials it, it closes that connection and *connects back*.
 
 use std::time::Duration;
 
@@ -65,8 +69,9 @@ pub(super) const ELECTION_BIND_PAUSE_MS: u64 = 1000;
 /// attempts continue.
 pub(super) const ELECTION_NEXT_ADDRESS_MS: u64 = 250;
 
-/// How long a server with a higher id has to connect back, beyond the round trips. Another initial
-/// message within this time would make it drop the connection that it is opening.
+/// After sending its initial message to a server with a higher id, this server waits this long,
+/// plus two round trips, before it dials again. Another initial message would make the other server
+/// drop the connection that it is opening.
 pub(super) const CONNECT_BACK_MS: u64 = 500;
 
 /// Replaces [`CONNECT_BACK_MS`] with TLS or SASL, whose handshake is slow in a JVM that has just
@@ -77,8 +82,8 @@ pub(super) const SECURE_CONNECT_BACK_MS: u64 = 3000;
 /// for the next notification, which may take a minute after a partition.
 pub(super) const MIN_REDIAL_MS: u64 = 250;
 
-/// The longest pause before a server is dialled again. It is also the delay before a broken
-/// connection to a lower id is replaced while no election needs it.
+/// The longest pause before a server is dialled again. A broken connection to a member with a lower
+/// id is also reopened after this delay if no notification is queued for that member.
 pub(super) const MAX_REDIAL_MS: u64 = 5000;
 
 /// The age at which a queued notification no longer causes a dial. By default, a running election
@@ -113,12 +118,14 @@ pub(super) fn redial_pause_ms(notification_age_ms: u64) -> u64 {
 /// It allows for a retransmission even with a very short tickTime.
 pub(super) const MIN_USER_TIMEOUT_MS: u64 = 1000;
 
-/// Keeps the state of firewalls and NAT devices alive, also where a ZooKeeper voter rules out
-/// heartbeats. The system's default is two hours.
+/// The TCP keep-alive interval of an election connection. Its probes keep firewalls and NAT devices
+/// from dropping an idle connection. Heartbeats cannot be relied on for that, because they are not
+/// used if a voter runs ZooKeeper. The system's default is two hours.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long an open connection retransmits beyond the heartbeat timeout, so that a loss which
-/// causes no election does not break it.
+/// TCP retransmits on an open election connection for the heartbeat timeout plus this margin before
+/// the connection breaks. Packet loss that is too short to cause an election therefore does not
+/// break the connection either.
 pub(super) const RETRANSMIT_MARGIN: Duration = Duration::from_millis(300);
 
 /// The round trips that are added to that margin. They allow for two retransmissions on a slow
@@ -137,8 +144,9 @@ pub(super) const RPC_CHUNK_TIMEOUT_MS: u64 = 5000;
 /// The timeout for a whole call. A large response needs hundreds of round trips.
 pub(super) const RPC_TOTAL_TIMEOUT_MS: u64 = 15_000;
 
-/// A server that has ignored a request gets no more on that connection for this long. This spares
-/// callers the timeout, and keeps requests from pushing votes out of its queue.
+/// A server that has ignored a request gets no more on that connection for this long. Callers then
+/// fail at once instead of waiting for the timeout. It also protects a ZooKeeper server, which
+/// queues each request like a vote and drops the oldest votes when that queue is full.
 pub(super) const RPC_IGNORED_MS: u64 = 5000;
 
 /// How often a caller retries a frame that could not be sent. Nothing wakes it when the connection
@@ -167,17 +175,20 @@ pub(super) const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// gets a snapshot instead.
 pub(super) const MAX_LOG_RETRIES: usize = 50;
 
-/// The minimum interval between progress reports of a catch-up. Even the shortest tickTime needs no
-/// more.
+/// The minimum interval between the reports that a learner's synchronisation is advancing. They
+/// only have to prevent the `initLimit` timeout, for which this is often enough even with the
+/// shortest tickTime.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 // --- The peer thread ---
 
-/// The longest sleep, which is the resolution of pause detection and of the oracle.
+/// The longest sleep of the peer thread in all other cases. It sets how precisely a pause of the
+/// process is measured, and how often the `oraclePath` file is read.
 pub(super) const MAX_SLEEP_MS: u64 = 50;
 
-/// A serving member sleeps from one heartbeat to the next. The maintenance thread ticks its pause
-/// detector in between.
+/// The longest sleep of the peer thread on a serving member, which is the interval between
+/// heartbeats. It can exceed [`MAX_SLEEP_MS`] because the maintenance thread ticks the peer
+/// thread's pause detector meanwhile.
 pub(super) const SERVING_SLEEP_MS: u64 = 100;
 
 /// The minimum tickTime for [`SERVING_SLEEP_MS`]. A delay of half a tick counts as a process pause,

@@ -1,6 +1,10 @@
 //! Watches the keytabs, `krb5.conf` and tickets in use: activates valid changes, and reports
 //! problems to the health checks and the pre-reload check. Like the library's configuration, this
 //! state is process-wide.
+//!
+//! The system's Kerberos library reads a private *copy* of `krb5.conf`, which is replaced only by a
+//! valid version of the file. The *essentials* are the files, default realm and KDC that the active
+//! copy provides.
 
 use super::peer_tickets::{PeerTickets, cause};
 use super::{jaas_file, kerberos_settings, read_jaas};
@@ -31,6 +35,7 @@ struct Watched {
     /// What the active configuration provides, and a changed one must still provide.
     essentials: Essentials,
     file_problems: Vec<KerberosProblem>,
+    /// Whether the `KerberosReload` thread has been started.
     has_thread: bool,
 }
 
@@ -162,7 +167,8 @@ fn watch_files() {
         }
 
         for (index, acceptor) in acceptors().iter().enumerate() {
-            // A repair counts as a change, also if the keytab has been unusable since the start.
+            // An unusable keytab is stored with the version `None`. It therefore counts as changed
+            // when it becomes usable, even if it has been unusable since the start.
             let checked = acceptor.check_keytab();
             let previous = keytab_versions.insert(index, checked.clone().ok());
             match checked {
@@ -183,6 +189,8 @@ fn watch_files() {
     }
 }
 
+/// Updates the library's copy of `krb5.conf` if the file has changed and still provides what is
+/// `required`. Returns whether the copy has changed.
 fn refresh_configuration(required: &Essentials) -> Result<bool, String> {
     let mut configuration = unpoisoned(CONFIGURATION.lock());
     let Some(configuration) = &mut *configuration else { return Ok(false) };

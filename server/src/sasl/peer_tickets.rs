@@ -24,9 +24,11 @@ pub(crate) const ANY_HOST: &str = "_HOST";
 
 /// How often the scheduler looks for renewals that are due.
 const TICK: Duration = Duration::from_millis(500);
-/// The minimum interval of the renewals that connecting peers cause.
+/// A member that connects causes all tickets to be renewed, because it may have restarted with a
+/// new key. That happens at most once in this interval.
 const RECONNECT_INTERVAL_MS: u64 = 10_000;
-/// The minimum interval at which a failed fetch of a service ticket replaces the TGT.
+/// A failed fetch of a service ticket causes a new TGT to be fetched, because the KDC may no longer
+/// accept the old one. That happens at most once in this interval.
 const RELOGIN_INTERVAL_MS: u64 = 60_000;
 
 /// `quorum.auth.kerberos.servicePrincipal`: the principal of the other members.
@@ -77,6 +79,7 @@ struct Renewals {
 
 #[derive(Default)]
 struct Peer {
+    /// Schedules the fetches. It holds no ticket itself, because the tickets are in `tickets`.
     renewal: Renewal<()>,
     tickets: TicketVersions<ServiceTicket>,
 }
@@ -140,8 +143,10 @@ impl PeerTickets {
         });
     }
 
-    /// Replaces all tickets, because members are often restarted for a key rotation. Otherwise a
-    /// stale ticket would be found only by the next failover, which would then need the KDC.
+    /// Renews all tickets when a member has connected, because members are often restarted for a
+    /// key rotation. Otherwise a stale ticket would be found only by the next failover, which would
+    /// then need the KDC. It is enough to request a new TGT, since the service tickets are renewed
+    /// after it.
     pub(crate) fn on_peer_connected(&self) {
         self.update(|it| it.granting.request_if_older(RECONNECT_INTERVAL_MS, now_ms()));
     }
@@ -191,7 +196,8 @@ impl PeerTickets {
         let fetched = self.initiator.fetch_granting_ticket();
         let fetched = fetched.map(|it| (it.clone(), it.lifetime_s));
         self.update(|renewals| {
-            // A service ticket expires with the TGT that was used to fetch it.
+            // A service ticket expires no later than the TGT that was used to fetch it. So renew
+            // all service tickets with the new TGT.
             if fetched.is_ok() {
                 for peer in renewals.peers.values_mut() {
                     peer.renewal.request();

@@ -117,7 +117,9 @@ impl SaslRegistry {
                 Some("the server's Kerberos principal has changed")
             }
             CredentialSource::Keytab { keys, .. } => {
-                // A rotation appends keys, and tickets for the earlier ones stay valid.
+                // A key rotation appends keys to the keytab, and tickets for the earlier keys stay
+                // valid. So the keytab counts as unchanged if its previous content is a prefix of
+                // the current one.
                 let length = before["bytes"].as_u64().and_then(|bytes| bytes.try_into().ok());
                 let prefix = length.and_then(|length| keys.get(..length));
                 let has_keys = prefix.is_some_and(|prefix| before["hash"] == hash(prefix));
@@ -145,6 +147,7 @@ impl SaslRegistry {
 
     /// Returns the id of a name, and whether it is a superuser.
     fn rights_of(&self, name: &str) -> Option<(Box<str>, bool)> {
+        // The first identity is the SASL id. Only a superuser has a second one.
         let mut identities = self.scheme.identities(name).ok()?.into_iter();
         Some((identities.next()?.id, identities.next().is_some()))
     }

@@ -15,9 +15,11 @@ const MAX_BACKOFF_MS: u64 = 8_000;
 /// lock the account. That delays no fix, since a changed keytab is tried at once.
 const MIN_REJECTED_BACKOFF_MS: u64 = 300_000;
 const MAX_REJECTED_BACKOFF_MS: u64 = 3_600_000;
-/// A renewal that has not succeeded for this long is a problem.
+/// A renewal that has not succeeded this long after its first fetch began is reported to the health
+/// checks.
 const OVERDUE_MS: u64 = 5_000;
-/// A fetch cannot be cancelled. After this time, another one starts beside it.
+/// A fetch that has not finished after this long is taken to hang. It cannot be cancelled, so
+/// another one starts beside it.
 const HUNG_MS: u64 = 60_000;
 /// The limit of concurrent background fetches.
 const MAX_RUNNING: u32 = 4;
@@ -27,15 +29,21 @@ const EXPIRY_MARGIN_MS: u64 = 1_000;
 /// A ticket and its lifetime in seconds, or why there is none.
 pub(super) type Fetched<T> = Result<(T, u32), FetchError>;
 
+/// One ticket and the schedule of its renewal. The `_ms` fields are monotonic instants, except for
+/// `backoff_ms`.
 pub(super) struct Renewal<T> {
     held: Option<Held<T>>,
+    /// When the next fetch starts, even without a request.
     due_ms: u64,
     last_start_ms: u64,
-    /// Set by [`Self::request`], so that a fetch that began earlier does not satisfy it.
+    /// Whether [`Self::request`] has asked for a fetch. Only the start of a fetch clears it, so a
+    /// fetch that was already running does not satisfy the request.
     is_requested: bool,
+    /// The number of fetches in progress.
     running: u32,
     /// The start of the first fetch since the last success.
     pending_since_ms: Option<u64>,
+    /// The duration to wait after the next failure, before the limits are applied.
     backoff_ms: u64,
     error: Option<String>,
 }
@@ -43,6 +51,7 @@ pub(super) struct Renewal<T> {
 /// A ticket and its times.
 pub(super) struct Held<T> {
     ticket: T,
+    /// When the fetch of this ticket began.
     pub requested_ms: u64,
     expires_ms: u64,
 }
@@ -108,6 +117,7 @@ impl<T> Renewal<T> {
         // The count may already be 0: if a member is removed and added again during a fetch, it has
         // a new `Renewal`.
         self.running = self.running.saturating_sub(1);
+        // Ignore the result of a slow fetch if one that began later has already delivered a ticket.
         if self.held.as_ref().is_some_and(|held| held.requested_ms > started_ms) {
             return;
         }

@@ -38,6 +38,8 @@ impl<T> TicketVersions<T> {
     /// Returns the newest valid ticket that the host has not rejected, or else the one that it
     /// rejected longest ago.
     pub(super) fn choose(&self, host: &str, now_ms: u64) -> Option<&T> {
+        // The position of a version in the host's list of rejections. `None` (not rejected) sorts
+        // before every position, and an earlier rejection before a later one.
         let rejection =
             |version: &u32| self.rejected.get(host)?.iter().position(|it| it == version);
         let valid = self.by_key_version.iter().filter(|(_, held)| held.ticket(now_ms).is_some());

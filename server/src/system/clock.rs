@@ -23,7 +23,8 @@ pub(crate) struct CachedClock {
     last_read: Now,
 }
 
-/// A change of the wall clock is seen after this time.
+/// [`CachedClock`] reads the wall clock again when its last reading is this old. It therefore
+/// notices a jump of the wall clock at most this late.
 const WALL_CLOCK_AGE_MS: u64 = 10;
 
 impl CachedClock {

@@ -72,7 +72,9 @@ impl<G: DerefMut> DerefMut for TreeGuard<G> {
 /// lock again long before a waiting one has woken up, and so hold it for all of its work after all.
 #[derive(Default)]
 pub(crate) struct Waiters {
+    /// The total number of waits that have begun.
     started: AtomicU64,
+    /// The total number of waits that have ended with the lock acquired.
     finished: AtomicU64,
 }
 

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A pause detector for a thread that enforces timeouts.
 pub(crate) struct PauseDetector {
+    /// The monotonic instant of the last tick, at which the process was known to be running.
     last_ms: u64,
+    /// The longest duration between two ticks that does not count as a pause.
     max_gap_ms: u64,
 }
 
@@ -34,7 +36,9 @@ impl PauseDetector {
 /// Lets one thread tick for another, which then need not wake up only to detect pauses.
 #[derive(Default)]
 pub struct DelegatedTicks {
+    /// The monotonic instant up to which ticks are accepted; 0 while the sleeping thread is awake.
     until_ms: AtomicU64,
+    /// The monotonic instant of the last accepted tick.
     last_ms: AtomicU64,
 }
 

@@ -47,7 +47,8 @@ impl Reactor {
         self.can_stay_asleep(&mut front)
     }
 
-    /// Returns whether the thread can continue sleeping.
+    /// Returns whether the reactor's own thread can continue to sleep: sending has left no work for
+    /// it, and has set no timer that is due before its poll times out.
     fn can_stay_asleep(&self, front: &mut Front) -> bool {
         let has_earlier_deadline = earlier(self.deadlines.next_ms(), front.next_timer_ms())
             .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));

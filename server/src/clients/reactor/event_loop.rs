@@ -20,7 +20,8 @@ use std::time::Duration;
 /// no cache line with another one.
 #[repr(align(128))]
 pub(crate) struct SharedReactor {
-    /// Locked in each turn; other threads only try to lock it, except for a reload.
+    /// The reactor's thread holds this lock during each loop iteration (turn). A thread that sends
+    /// replies only try-locks it, and a reload waits for it.
     reactor: Mutex<Reactor>,
     tasks: Arc<Queue<ReactorTask>>,
     dispatcher: Arc<Dispatcher>,
@@ -79,6 +80,9 @@ impl SharedReactor {
                 || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
             is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.prepare_to_sleep(has_work);
 
+            // If the event buffer was filled, the poll may have more events, so some input from
+            // before this turn may still be unread. The watermark that delays session expiry must
+            // allow for that.
             let is_full = events.iter().count() == EVENTS_PER_TURN;
             dispatcher.watermarks.finish_reactor_turn(self.index, now.mono_ms, is_full);
             handle.set_turn_start(None);

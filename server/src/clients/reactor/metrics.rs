@@ -19,6 +19,7 @@ impl Reactor {
         self.received_before = stats.received;
         self.sent_before = stats.sent;
         recorder.add(Counter::BytesReceivedCount, take(&mut stats.received_bytes));
+        // The bitwise OR tests with one branch whether any of the three counters is not zero.
         if stats.watch_bytes | stats.stale_replies | stats.large_rejected != 0 {
             recorder.add(Counter::WatchBytes, take(&mut stats.watch_bytes));
             recorder.add(Counter::StaleReplies, take(&mut stats.stale_replies));
@@ -85,7 +86,8 @@ impl Reactor {
     fn report_unconfigured_sasl(&self, stats: &mut FrontStats) {
         static LIMITER: SharedLogLimiter = SharedLogLimiter::new();
         for peer in take(&mut stats.unconfigured_sasl) {
-            // Without the provider, the server is not meant to use SASL, and is healthy.
+            // This is a health problem only if the SASL `authProvider` is configured. Otherwise the
+            // server is not meant to use SASL, and the client is at fault.
             if self.services.config.security.providers.sasl {
                 self.services.health.record_sasl_without_jaas();
             }
@@ -126,6 +128,8 @@ impl Reactor {
         latency_ms: u64,
         now_ms: u64,
     ) -> String {
+        // A client that used up its time slice is a possible cause only if it did so while the slow
+        // request was waiting.
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
         let sync_ms = self.services.slow_sync.delay_caused_ms(now_ms, latency_ms);
         let behind = if op.is_read() {

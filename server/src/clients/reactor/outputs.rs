@@ -1,5 +1,8 @@
 //! The output buffers of a reactor's connections, the queues of those that have data to send, and
 //! the accounting against `oxkeeper.maxUnsentBytes`.
+//!
+//! A *slot* is the reusable index of a connection in its reactor. The *front* is the state machine
+//! that produces the output.
 
 use oxkeeper_replica::flow::{Output, OutputAccount, Retained};
 use oxkeeper_replica::frame::SharedPart;
@@ -22,10 +25,13 @@ pub(super) struct OutputSlot {
 /// connection is borrowed for reading.
 pub(super) struct Outputs {
     pub slots: Vec<OutputSlot>,
+    /// This reactor's share of the memory that counts against `oxkeeper.maxUnsentBytes`.
     pub account: OutputAccount,
-    /// Connections with new output, each once.
+    /// The slots that have got new output, or need another send attempt, in this loop iteration.
+    /// Each appears at most once.
     pub dirty: Vec<u32>,
-    /// Connections with deferred output, served round-robin. Each appears at most once.
+    /// The slots whose output was deferred, because it is large or the time for sending ran out.
+    /// They are served round-robin, and each appears at most once.
     pub queue: VecDeque<u32>,
     /// Connections that the front wants closed once their output has been sent.
     pub closes: Vec<u32>,

@@ -27,9 +27,9 @@ impl Reactor {
                     port.close(&services);
                 }
 
-                // This reactor also passes new connections to the others, through the same queues.
-                // The task therefore arrives after every connection that it has passed on from this
-                // port.
+                // Tell every reactor to close its connections from this port. New connections were
+                // passed to the reactors through the same queues, so the task arrives after all of
+                // them and misses none.
                 for queue in self.queues.iter() {
                     if queue.push(ReactorTask::Disconnect(kind)).is_err() {
                         warn!("Clients of the closed port stay: their I/O thread is overloaded");

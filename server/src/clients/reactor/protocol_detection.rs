@@ -16,7 +16,7 @@ use oxkeeper_replica::front::Front;
 use std::sync::Arc;
 
 const COMMAND_BYTES: usize = 4;
-/// `stmk` and its trace mask.
+/// The length of the four-letter command `stmk` together with its argument, the trace mask.
 const STMK_BYTES: usize = COMMAND_BYTES + size_of::<i64>();
 
 /// How reading a connection continues after its first bytes.
@@ -45,7 +45,8 @@ impl Reactor {
             return self.submit_command(front, slot, connection, command, prefix);
         }
 
-        // A TLS record header cannot be mistaken for a request: as a length it exceeds every limit.
+        // Check for a TLS record header. No valid request begins with such bytes: read as a
+        // request's length prefix, they exceed every size limit.
         if first_bytes(&prefix) != FirstBytes::Plain && !connection.stream.is_encrypted() {
             if !self.services.config.security.client_port_unification {
                 self.warn_of_tls_client(connection);

@@ -14,7 +14,8 @@ use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_tree::Tree;
 use std::cell::Cell;
 
-/// The time for reading in one turn, indexed by [`LIGHT`] and [`HEAVY`].
+/// The duration for which one loop iteration (turn) reads each queue, indexed by [`LIGHT`] and
+/// [`HEAVY`]. `SLICE_US` is the length of one time slice.
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// Minimum number of light connections to read per turn, so that writes are batched even on a slow
 /// machine.
@@ -32,8 +33,9 @@ impl Reactor {
         for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
             self.stopwatch.start();
             let until_us = self.stopwatch.now_us + READING_US[queue];
-            // A queue may exceed its time until the minimum number of connections has been read,
-            // but only while all of them turn out to be light.
+            // The light queue may exceed its time until `MIN_READS_PER_TURN` connections have been
+            // read. That exception ends as soon as one of them uses up its slice, and never applies
+            // to the heavy queue.
             let mut has_served_heavy = queue == HEAVY;
             for served in 0..count {
                 if self.stopwatch.now_us >= until_us
@@ -87,6 +89,8 @@ impl Reactor {
 
         let lap_us = self.stopwatch.lap();
         front.add_cpu_time(slot, lap_us);
+        // The core handles the writes of all connections in one batch. Remember the size of this
+        // connection's writes, so that it can be charged its share of that CPU time.
         if front.submissions().len() > submitted {
             let size = |input: &Input| match input {
                 Input::Write(write) => WRITE_OVERHEAD_BYTES + write.body.len() as u64,
@@ -100,12 +104,16 @@ impl Reactor {
             connection.is_heavy = true;
             // Polling is edge-triggered, so the remaining input causes no new event.
             self.ready.enqueue(&mut connection, slot);
+            // Remember the client for the warning about slow requests, but only if it has really
+            // used at least half a slice of CPU time.
             if lap_us >= SLICE_US / 2 {
                 let at_ms = self.stopwatch.now_us / 1000;
                 self.last_heavy = Some((front.session(slot), connection.peer, at_ms));
             }
         }
 
+        // Charge large output to the memory budget at once, so that flow control sees it before the
+        // next connection is read.
         if self.outputs.pending_bytes(slot) >= sending::LONG_OUTPUT_BYTES {
             self.outputs.slots[slot as usize]
                 .output
@@ -139,6 +147,8 @@ impl Reactor {
         }
 
         let pending_bytes = self.outputs.pending_bytes(slot);
+        // The backlog consists of requests that were read earlier and have not been executed yet.
+        // They come before any new input.
         if front.has_backlog(slot) && front.flow().has_room(pending_bytes) {
             let tree = tree.get(|tree| {
                 if self.has_inbox_items() {
@@ -364,8 +374,8 @@ impl Reactor {
     }
 }
 
-/// Processes the front's inbox before a connection's requests. The time slice then restarts, so
-/// that the connection is not charged for this work.
+/// Processes the front's inbox (replies and watch events from other threads) before a connection's
+/// requests. The time slice then restarts, so that the connection is not charged for this work.
 #[inline(never)]
 fn drain_in_slice(
     now: Now,

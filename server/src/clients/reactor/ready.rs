@@ -15,9 +15,9 @@ pub(super) const HEAVY: usize = 1;
 /// them. Each turn serves both queues.
 #[derive(Default)]
 pub(super) struct ReadyQueues {
-    /// Indexed by [`Connection::is_heavy`].
+    /// The queues of light and of heavy connections, at the indexes [`LIGHT`] and [`HEAVY`].
     pub queues: [VecDeque<u32>; 2],
-    /// Indexed by slot.
+    /// When the input of each connection arrived, indexed by the connection's slot.
     pub arrivals: Vec<Arrival>,
 }
 
@@ -62,6 +62,8 @@ pub(super) struct TimestampingReader<'a, S> {
 impl<S: Read> Read for TimestampingReader<'_, S> {
     #[inline]
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        // The bytes arrived at the first poll event since the previous read. Without such an event,
+        // `event_ms` is `u64::MAX`, and the current time is used.
         let read_ms = self.arrival.get().event_ms.min(self.now_ms);
         self.arrival.set(Arrival { read_ms, ..Arrival::default() });
         self.stream.read(into)

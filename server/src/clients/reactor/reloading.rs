@@ -10,10 +10,12 @@ use oxkeeper_replica::reload;
 use oxkeeper_tree::Tree;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 
-/// What a reactor knows of a connection besides its buffers.
+/// A description of a connection's socket and phase, from which a reload decides whether to pass it
+/// on.
 pub(crate) struct Socket {
     pub fd: RawFd,
     pub peer: SocketAddr,
+    /// When the connection was accepted, on the monotonic clock.
     pub start_ms: u64,
     /// Whether it can survive a reload: it is plaintext and still reads requests.
     pub survives_reload: bool,
@@ -77,6 +79,8 @@ impl Reactor {
             pending_work.tls = true;
             pending_work.tls_writes |= front.is_in_flight(slot);
             let has_unread = connection.is_readable || !connection.input.is_empty();
+            // Before reading has stopped, a connection with unread input stays open, so that those
+            // requests are still answered.
             if front.is_idle(slot) && !is_authenticating && (self.is_quiesced || !has_unread) {
                 connection.phase = Phase::Responding;
                 self.outputs.mark_dirty(slot);

@@ -2,19 +2,22 @@
 //! sent round-robin for a bounded time per loop iteration, because the kernel can take seconds to
 //! copy the responses to a thundering herd. Nothing is sent on a connection that the server's lease
 //! from the leader no longer covers.
+//!
+//! A *turn* is one iteration of the event loop. A connection is *held* while the lease does not
+//! cover it, and *blocked* while its socket accepts no more bytes.
 
 use super::*;
 use crate::clients::connection::DeadlineKind;
 use oxkeeper_replica::flow::{Action, SendAttempt, Sent};
 use oxkeeper_replica::limits::Pressure;
 
-/// Output of at least this size is queued.
+/// Output of at least this size is not sent at once, but waits in the round-robin queue.
 pub(super) const LONG_OUTPUT_BYTES: usize = 32 << 10;
 /// The time per turn for sending new output. Queued output gets the same time again.
 const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.
 const MIN_SENDS_PER_TURN: usize = 16;
-/// Bytes that are sent on one connection before the next one.
+/// The limit on the bytes that are sent on one connection before the next connection is served.
 const SLICE_BYTES: usize = 1 << 20;
 /// Bytes to encrypt (seal) at a time. The amount is limited because unsent ciphertext, unlike
 /// plaintext, cannot be shared between connections.
@@ -99,7 +102,7 @@ impl Reactor {
         self.outputs.dirty.clear();
     }
 
-    /// Sends queued output for some milliseconds.
+    /// Sends the output in the round-robin queue, for about [`SENDING_US`] at most.
     #[inline(never)]
     pub(super) fn send_queued(&mut self, now: Now, front: &mut Front) {
         self.stopwatch.start();
@@ -134,7 +137,9 @@ impl Reactor {
         );
     }
 
-    /// Has the front review the waiting connections, and executes its decisions.
+    /// Lets the front's flow control review the connections that are paused or have unsent output,
+    /// and executes its decisions: keep the session alive, try to send again, or close the
+    /// connection.
     #[inline(never)]
     pub(super) fn review(&mut self, now: Now, front: &mut Front) {
         front.sync_budget(&mut self.outputs.account);
@@ -189,9 +194,10 @@ impl Reactor {
 
         if has_progressed {
             // A successful send of watch events does not prove that the client is alive, because
-            // the kernel of a paused client still accepts them. Such a client must run into the
-            // idle timeout. Session expiry alone is not enough, since a lagging learner hears of it
-            // late.
+            // the kernel of a paused client still accepts them. So such a send does not count as
+            // activity, provided that this server is reading the connection and would have seen a
+            // ping. The client then runs into the idle timeout. Session expiry alone is not enough,
+            // since a lagging learner hears of it late.
             let is_client_silent = front.flow().has_only_events(slot, pending)
                 && !connection.is_readable
                 && connection.phase.reads_requests()
@@ -271,7 +277,8 @@ impl Reactor {
     }
 }
 
-/// Schedules the idle timeout of a connection, if the initial deadline may come too late for it.
+/// Schedules the idle timeout of a connection if it is shorter than `nio.sessionlessCnxnTimeout`.
+/// The connection's initial deadline has that length, so it would notice the idle client too late.
 #[cold]
 fn add_idle_deadline(
     deadlines: &mut Deadlines,

@@ -9,7 +9,8 @@
 use crate::system::clock;
 use rustix::time::{ClockId, clock_gettime};
 
-/// A longer lap is checked against the thread's CPU clock.
+/// A lap up to this duration is taken as CPU time. A longer one is capped by the thread's CPU
+/// clock.
 const MAX_UNCHECKED_LAP_US: u64 = 300;
 /// [`Stopwatch::start`] reads the CPU clock if its last reading is older than this.
 const MARK_INTERVAL_US: u64 = 2000;
@@ -18,7 +19,8 @@ const MARK_INTERVAL_US: u64 = 2000;
 pub(super) struct Stopwatch {
     /// The last reading of the monotonic clock.
     pub now_us: u64,
-    /// Whether another thread is running the reactor, in which case the CPU clock is the wrong one.
+    /// Set while another thread sends replies for the reactor. That thread's CPU clock cannot be
+    /// compared with the marks, so laps are capped at [`MAX_UNCHECKED_LAP_US`] instead.
     pub is_on_other_thread: bool,
     /// When the CPU clock was last read.
     marked_us: u64,
@@ -51,7 +53,8 @@ impl Stopwatch {
         }
     }
 
-    /// Reads the CPU clock, and returns the time that no lap has counted.
+    /// Reads the thread's CPU clock. Returns the CPU time since the previous mark, minus the laps
+    /// that have been counted since then.
     #[inline(never)]
     fn mark(&mut self) -> u64 {
         let time = clock_gettime(ClockId::ThreadCPUTime);

@@ -18,8 +18,11 @@ use std::time::Duration;
 
 /// A guard that keeps the transaction writer paused until it is dropped.
 pub(crate) struct PausedWriter {
+    /// Fsyncs the log as it was when the writer paused.
     flush: LogFlush,
+    /// A message asks the writer to close the log. Dropping this sender resumes the writer.
     close_requests: Sender<()>,
+    /// Receives whether the writer has closed the log.
     closed: Receiver<bool>,
 }
 
@@ -76,6 +79,8 @@ impl TransactionWriter {
         // Wait for the reload to give up. After a successful exec, this call never returns.
         let _ = pause.close_requests.recv();
 
+        // The reload has failed. Do the bookkeeping for the entries that were written above, which
+        // was left out because the reload held the core's lock.
         let Some(written) = written else { return };
         schedule.txns += written.len() as u64;
         if dispatcher.links.is_some() {

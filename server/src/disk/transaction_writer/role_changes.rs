@@ -29,7 +29,8 @@ impl TransactionWriter {
         // inside the step would exit the process and lose the in-memory data, which an operator can
         // still save.
         dispatcher.services.data.check_present()?;
-        // These steps change several files, and cannot be repeated once they have begun. Check the
+        // Replacing the tree, and any step while a snapshot from the leader is staged but not yet
+        // adopted, can change several files and cannot be repeated once it has begun. Check the
         // permissions first, while it is still possible to wait for a fix.
         if replaces_tree || self.ledger.is_staging() {
             unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
@@ -70,6 +71,8 @@ impl TransactionWriter {
                     .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
             }
             Err(failure) => {
+                // The process is about to exit. If the files are corrupt, the tree in memory may be
+                // the only good copy, so save it first.
                 if integrity::find_corruption(&dispatcher).is_some() {
                     self.snapshots.cancel();
                     error!(

@@ -8,13 +8,15 @@
 
 use oxkeeper_proto::Zxid;
 
+/// The state of the one extra snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RollbackSnapshot {
     /// The option is not set, or the snapshot has begun.
     NotNeeded,
     /// This process has logged nothing yet.
     AwaitingWrite,
-    /// Due when the tree has applied this transaction.
+    /// The snapshot is due once the tree has applied this zxid, the first that this process has
+    /// logged.
     AwaitingApply(Zxid),
 }
 

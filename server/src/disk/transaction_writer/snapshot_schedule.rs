@@ -6,8 +6,9 @@ use super::{ReplayStats, TransactionWriter, exit_fatally};
 use crate::disk::snapshots::StartOutcome;
 use log::warn;
 
-/// A running snapshot becomes urgent if more than this many transactions are logged while later
-/// snapshots are skipped for it. A restart replays that many in about 0.3 s.
+/// A snapshot that becomes due while another is running is skipped. Once more than this many
+/// transactions have accumulated that way, the running snapshot is throttled less, to limit the log
+/// that a restart must replay. Replaying this many takes about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
@@ -15,7 +16,8 @@ const URGENT_TXNS: u64 = 150_000;
 pub(super) struct SnapshotSchedule {
     /// Transactions since the last snapshot was due.
     pub txns: u64,
-    /// Transactions since the snapshot that is being written became due.
+    /// The transactions counted by snapshots that were skipped because another one was running. It
+    /// is reset when a snapshot starts, and when the running one is made more urgent.
     skipped_txns: u64,
     /// The log's total of written bytes when the last snapshot was due.
     log_bytes_at_last: u64,
@@ -73,7 +75,8 @@ impl TransactionWriter {
 
     pub(super) fn snapshot_if_due(&mut self, schedule: &mut SnapshotSchedule) {
         let bytes = self.ledger.log().total_bytes().saturating_sub(schedule.log_bytes_at_last);
-        // A joining member's tree may hold transactions that were never committed.
+        // Take no snapshot while the server is not serving, because the tree of a joining member
+        // may hold transactions that were never committed.
         if !self.dispatcher.services.status.get().is_serving() {
             return;
         }

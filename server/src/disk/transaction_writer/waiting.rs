@@ -12,7 +12,8 @@ use oxkeeper_zab::DiskStep;
 use std::time::{Duration, Instant};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The retry interval while a repair holds the log, which is usually brief.
+/// The retry interval while a file repair forbids appends (it *holds* the log gate). A repair is
+/// usually brief.
 const HELD_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a waiting writer tries to repair the files while the server has no quorum.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
@@ -21,9 +22,9 @@ const REPAIR_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Free space required before writes resume. With less, the disk would soon be full again.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
-/// The server is stopping, and the work that had to wait was dropped. Nothing that was queued after
-/// it may run: a transaction would leave a gap in the log, and an epoch would vouch for
-/// transactions that are not there.
+/// The server is stopping, and the work that was waiting for the disk has been dropped. Nothing
+/// that was queued after it may run. A later transaction would leave a gap in the log, and a stored
+/// epoch would claim that the server has transactions which it never wrote.
 pub(super) struct Stopped;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,12 +100,16 @@ impl TransactionWriter {
         let is_full = *error == AppendError::NoSpace;
         self.report_disk_full(is_full);
 
+        // After a full disk, wait for a minimum of free space. A member also needs room for the
+        // batch, which it keeps.
         let pending = entries.iter().filter(|_| is_member).map(|entry| entry.payload.len() as u64);
         let bytes = if is_full { MIN_FREE_BYTES + pending.sum::<u64>() } else { 0 };
         let is_writable = |writer: &mut Self| {
             !dispatcher.services.log_gate.is_held() && writer.ledger.log().has_room(bytes)
         };
 
+        // The log may only be waiting for a brief repair. So a standalone server waits a moment
+        // before it refuses the batch.
         if !is_member && !is_full {
             let started = Instant::now();
             self.wait_until(|writer| {

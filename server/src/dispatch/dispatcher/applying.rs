@@ -1,5 +1,9 @@
 //! Applies committed transactions to the tree, and passes the replies and watch events to the
 //! fronts. It runs on the thread that has learnt of the commit, without the core's lock.
+//!
+//! A *front* is the state machine of the connections of one reactor (client I/O thread). A *slice*
+//! is the bounded amount of work that is done per acquisition of the tree lock. A thread other than
+//! a reactor *claims* the queue of commits when it adds to it, and then applies all of it.
 
 use super::{Dispatcher, SLICE};
 use crate::dispatch::status::Status;
@@ -38,6 +42,7 @@ impl Dispatcher {
             !waiting.commits.is_empty() && !is_left_to_claimant
         };
 
+        // Read the clock again only for a large batch. A small one takes less than a millisecond.
         let now = if commits.len() as u64 > MIN_TIMED_INPUTS { clock::now_from(now) } else { now };
         paths.set_sample_interval(services.busy_paths.sample_interval());
         let status = services.status.get();

@@ -36,6 +36,7 @@ impl Dispatcher {
             self.services.health.replacements.record_mismatch(last.zxid);
             let diverged = |mismatch: &DigestMismatch| Input::Diverged {
                 zxid: mismatch.zxid,
+                // The offset of this server's digest from the one that the leader announced.
                 by: mismatch.actual.wrapping_sub(mismatch.announced),
             };
             self.handle(self.services.now(), mismatches.iter().map(diverged));

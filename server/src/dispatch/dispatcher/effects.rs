@@ -3,6 +3,9 @@
 //!
 //! This runs under the core lock, so that every queue sees the outputs in order. Slower work, such
 //! as socket writes and wake-ups, is collected in [`AfterUnlock`].
+//!
+//! A *reactor* is a client I/O thread, and its *front* is the state machine of its connections. A
+//! *link* is a quorum connection.
 
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
@@ -37,7 +40,8 @@ pub(super) struct CoreEffects<'a> {
 /// What remains to be done without the core's lock.
 #[derive(Default)]
 pub(super) struct AfterUnlock {
-    /// The caller is a reactor, so any extra work delays its clients.
+    /// Whether the calling thread is a reactor. Its clients wait while it does other work, so it
+    /// leaves commits to another thread where it can.
     pub is_reactor: bool,
     /// The core has deferred work for the maintenance thread.
     pub has_work_left: bool,
@@ -50,13 +54,14 @@ pub(super) struct AfterUnlock {
     /// One of the queued packets is neither a COMMIT nor an INFORM, so a quorum may be waiting for
     /// it.
     pub is_urgent: bool,
-    /// Fronts with new items in their inboxes, one bit each.
+    /// The fronts with new items in their inboxes. Bit `n` stands for the front of reactor `n`.
     pub fronts: u64,
     /// There are commits to apply.
     pub has_commits: bool,
     /// A client of this server waits for one of the commits.
     pub has_waiting_client: bool,
-    /// The core needs the last zxid of the tree.
+    /// The core has asked how far the tree has applied its transactions. It must be answered with
+    /// `Input::Applied`.
     pub needs_applied_zxid: bool,
 }
 

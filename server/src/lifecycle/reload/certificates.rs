@@ -28,6 +28,8 @@ pub(super) fn check(config: &ServerConfig, active: &Value) -> Result<(), String>
     let Some(tls) = tls else { return Ok(()) };
 
     let decode = |text: &Value| Certificate::from_der(&handoff::from_base64(text)?).ok();
+    // `active` is an array with one certificate chain for each TLS role, in the order of
+    // `Context::chains`.
     let active = std::array::from_fn(|role| {
         handoff::as_array(&active[role]).iter().filter_map(decode).collect()
     });

@@ -188,7 +188,8 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities
         None => {}
     }
 
-    // 0.1.0 prints the second form when it is invoked as the container's `zkServer.sh`.
+    // Oxkeeper 0.1.0 does not know the check flag. It rejects it as an unknown option or, when it
+    // is invoked as the container's `zkServer.sh`, prints that script's usage.
     let usages =
         [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
     if usages.iter().any(|usage| output.starts_with(usage)) {
@@ -250,6 +251,7 @@ fn check_immutable_settings(config: &ServerConfig, check_input: &Value) -> Resul
         return Ok(());
     };
 
+    // Each setting is a `[label, value]` pair.
     let name = now[0].as_str().unwrap_or_default();
     Err(Refusal::Restart(format!(
         "{name} has changed from {} to {}, which requires a restart",

@@ -27,9 +27,13 @@ const MAX_WAITING: usize = 32;
 /// Pause after a failed accept or call.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// The reload was refused for an error that a restart would not solve.
 const EXIT_BROKEN: u8 = 1;
+/// The server cannot be reloaded, and has to be restarted instead.
 const EXIT_RESTART: u8 = 3;
+/// The process does not exist, or the caller may not signal it.
 const EXIT_NO_PROCESS: u8 = 4;
+/// No result arrived, or the new binary does not serve as the old one did.
 const EXIT_NO_RESULT: u8 = 5;
 
 /// The result of a reload.
@@ -109,6 +113,7 @@ impl ControlSocket {
         let listener = listener.or_else(|| exec::bind_control_socket().ok()).map(Arc::new);
         let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
 
+        // Start the thread that greets callers. If that fails, continue without a control socket.
         let listener = listener.filter(|listener| {
             let listener = listener.clone();
             let waiting = waiting.clone();
@@ -230,7 +235,9 @@ fn call_failure(process: u32, timeout: Duration, error: &io::Error) -> Outcome {
     Outcome { exit_code, text }
 }
 
-/// Returns `None` if the connection ends without a greeting, as it may during another reload.
+/// Connects to the server's control socket, signals the server unless `check_only` is set, and
+/// reads the result. Returns `None` if the connection ends without a greeting, as it may during
+/// another reload.
 fn call(pid: Pid, check_only: bool, timeout: Duration) -> io::Result<Option<Outcome>> {
     let process = pid.as_raw_nonzero().get().unsigned_abs();
     let stream = exec::connect_control_socket(process)?;

@@ -23,7 +23,8 @@ const MAGIC: [u8; 8] = *b"OXSOCKET";
 const ROW_BYTES: usize = 12;
 const THREAD_NAME: &str = "ReloadDeadlines";
 
-/// The descriptor and the deadline of each connection of a state.
+/// For each connection that a reload preserves, its descriptor and the monotonic instant in
+/// milliseconds at which it must be closed. The rows are in the order of the state's connections.
 pub(super) struct DeadlineTable(Vec<(RawFd, u64)>);
 
 impl DeadlineTable {
@@ -44,6 +45,7 @@ impl DeadlineTable {
 
     /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
     pub(super) fn read(mut file: &File) -> io::Result<Option<Self>> {
+        // The table begins with `MAGIC` and the length of its rows in bytes, 8 bytes each.
         let mut head = [[0; 8]; 2];
         file.read_exact(head.as_flattened_mut())?;
         let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
@@ -90,6 +92,7 @@ pub(super) fn enforce_during<T>(
 /// The inherited sockets in the new binary, whose deadlines are being enforced.
 pub(super) struct GuardedSockets {
     sockets: Arc<Vec<(TcpStream, u64)>>,
+    /// Dropping this sender stops the watchdog thread.
     running: Sender<()>,
     thread: JoinHandle<()>,
 }

@@ -10,6 +10,7 @@ use oxkeeper_zab::{Config, HostPort, LearnerPort, MemberAddress, Sid};
 use serde_json::{Value, json};
 use std::net::{Ipv6Addr, SocketAddr};
 
+/// Names the election port in error messages, where other ports are named by their option.
 const ELECTION: &str = "the election port";
 
 fn addresses(members: &Config, sid: Sid) -> &[MemberAddress] {
@@ -38,7 +39,8 @@ pub(super) fn bound_election_ports(
     handoff::as_array(&check_input["election_ports"]).iter().filter_map(|bound| {
         let host = bound[0].as_str()?;
         let port = bound[1].as_u64()?.try_into().ok()?;
-        // The port is held even if its host name no longer resolves.
+        // The running server holds the port even if its host name no longer resolves. In that case,
+        // assume that it holds the port on all addresses.
         let anywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         Some((ELECTION.to_owned(), probe::own_address(host, port).unwrap_or(anywhere)))
     })

@@ -49,6 +49,7 @@ const MAX_ATTEMPTS: usize = 3;
 const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
 const ENSEMBLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before the state of the ensemble is checked again, or a reload is attempted again.
 const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for SASL exchanges and four-letter commands. Only new connections wait meanwhile.
 const SASL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -133,6 +134,7 @@ pub(super) fn hand_off(
 /// from the start of the reload.
 #[derive(Default)]
 struct Baseline {
+    /// Whether the server has been serving at any point since the reload began.
     was_serving: bool,
     /// The connections with a session. Those that are not preserved count as closed.
     clients: BTreeSet<ConnId>,
@@ -243,7 +245,8 @@ impl RunningServer {
     fn transfer_leadership(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.dispatcher;
         let status = || dispatcher.services.status.get();
-        // The only voter elects itself again at once.
+        // A server that is not the leader has nothing to transfer. The only voter of an ensemble
+        // has no successor and needs none, because it elects itself again at once after the reload.
         if !status().leads_ensemble() || dispatcher.core().peer().config().voters().count() == 1 {
             return Ok(());
         }
@@ -353,13 +356,16 @@ struct Exec<'a> {
     server: &'a RunningServer,
     reactors: Vec<Arc<SharedReactor>>,
     binary: Executable<'a>,
+    /// The content of zoo.cfg that was checked; `None` without a configuration file.
     content: Option<Vec<u8>>,
     check_input: Value,
+    /// The `oxkeeper reload` commands that wait for the result.
     callers: &'a [UnixStream],
     files: &'a IntegrityChecker,
     /// When the reload began, by the monotonic clock.
     start_ms: u64,
     capabilities: Capabilities,
+    /// How much other load slowed down the verification of the data files.
     slowdown: Slowdown,
 }
 
@@ -428,8 +434,9 @@ impl Exec<'_> {
         }
     }
 
-    /// Has the new binary connect to the leader. That comes after a leadership transfer, because
-    /// only a leader's quorum port is open.
+    /// Runs the pre-reload check again, so that the new binary tests whether it can connect and
+    /// authenticate to the leader. This must follow the leadership transfer: only a leader's quorum
+    /// port is open, so there is nothing to connect to while this server leads.
     fn check_leader(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.server.dispatcher;
         let leader = || {

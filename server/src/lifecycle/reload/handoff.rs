@@ -31,10 +31,12 @@ pub(super) struct HandoffState {
     pub locks: Vec<RawFd>,
     /// The socket for `oxkeeper reload`.
     pub listener: Option<RawFd>,
-    /// The `oxkeeper reload` commands that wait for this reload, and for the next one.
+    /// The connections of waiting `oxkeeper reload` commands. The first list waits for the result
+    /// of this reload. The second connected after it began, and waits for the next one.
     pub callers: [Vec<RawFd>; 2],
-    /// Connections that are not preserved. The new binary closes them: the exec would do it with a
-    /// reset, which destroys the last replies.
+    /// Connections that are not preserved. They are still passed on, so that the new binary can
+    /// close them in an orderly way. If the exec closed them, unread input would cause a TCP reset,
+    /// which destroys the last replies.
     pub dropped: Vec<DroppedConnection>,
     /// Client connections that were closed since the reload began, including those in `dropped`.
     pub closed_count: usize,
@@ -71,7 +73,7 @@ impl HandoffState {
         ports.chain(dropped).chain(others).copied()
     }
 
-    /// The keys are read by other releases, so they must not be renamed.
+    /// Serialises the state as JSON. Other releases read the keys, so they must not be renamed.
     pub(super) fn encode(&self) -> Vec<u8> {
         let dropped =
             self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));

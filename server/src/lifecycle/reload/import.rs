@@ -48,8 +48,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long new connections wait in the listen backlog for this server to rejoin. After that they
 /// are accepted, and find it not serving.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(2);
-/// The result waits up to `initLimit` for the rejoin, clamped to this range. systemd allows a
-/// reload 90 s.
+/// Before it reports the result of a reload, a member waits up to `initLimit` ticks to rejoin its
+/// ensemble. That wait is clamped to the range of these two constants, which stays below the 90 s
+/// that systemd allows for a reload.
 const MIN_RESULT_TIMEOUT_MS: u64 = 10_000;
 const MAX_RESULT_TIMEOUT_MS: u64 = 60_000;
 /// Limit on the input that is discarded before a connection is closed.
@@ -74,10 +75,13 @@ pub(crate) struct PendingReload {
     handoff_state: HandoffState,
     /// Connections that have been half-closed.
     closed: Vec<ClosedConnection>,
+    /// The connections that were passed to the reactors, each with its session.
     kept: Vec<(ConnId, SessionId)>,
     /// The `oxkeeper reload` commands that wait for the result of this reload.
     callers: Vec<UnixStream>,
+    /// Keeps the HTTP ports paused until it is dropped.
     http: Pause,
+    /// Sends keep-alives to the systemd watchdog while the tree is loading.
     watchdog: Notifier,
     /// A standalone server has recovered a different tree than the previous binary had.
     has_lost_state: bool,
@@ -247,6 +251,9 @@ impl InheritedState {
         let Self { mut state, sockets, admissions, mut pending_reload, .. } = self;
         let now = clock::now();
 
+        // `admissions` has one entry per connection, in the same order. Move the connections that
+        // the new configuration has rejected out of the state, so that the fronts do not adopt
+        // them.
         let mut is_denied = admissions.iter().map(Option::is_none);
         let denied = state.connections.extract_if(.., |_| is_denied.next() == Some(true));
         let mut denied = denied.collect::<Vec<_>>().into_iter();
@@ -260,6 +267,8 @@ impl InheritedState {
         pending_reload.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
 
+        // The new configuration may have changed `/zookeeper/config` without a transaction. Clients
+        // that watch that znode must still be notified.
         if is_member && pending_reload.handoff_state.members != Some(reload::config_node_text(tree))
         {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
@@ -317,9 +326,11 @@ fn start_ms(connection: &reload::Connection) -> u64 {
     handoff::decode_socket(&connection.extra).map_or(0, |(_, start_ms)| start_ms)
 }
 
-/// Connections that the fronts have, and whose sockets wait for the reactors.
+/// The inherited connections after the fronts (the protocol state machines) have adopted them, and
+/// before the reactors (the client I/O threads) get their sockets.
 pub(crate) struct InstalledConnections {
-    /// In the order of the sockets, with an id if a front has taken it.
+    /// Each connection in the order of `sockets`, with its place in the connection limits (`None`
+    /// if it was rejected) and its id in a front (`None` if no front has adopted it).
     connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
     sockets: GuardedSockets,
     pending_reload: PendingReload,
@@ -418,6 +429,8 @@ impl PendingReload {
         let Services { status, config, health, .. } = &*server.dispatcher.services;
 
         let started = Instant::now();
+        // Waits until the server is serving, at most until `limit` after `started`, and returns
+        // whether it is. Returns true at once if the previous binary was not serving either.
         let mut serves_within = |limit| {
             while handoff_state.was_serving && !status.get().is_serving() {
                 if started.elapsed() > limit || signal_requests.stop_reason().is_some() {

@@ -61,7 +61,8 @@ impl LaunchContext {
         self.arguments.get(1).is_some_and(|first| first == CHECK_FLAG)
     }
 
-    /// Whether a start script such as `zkServer.sh` built the command line.
+    /// Whether a start script such as `zkServer.sh` built the command line. Such a command line
+    /// names one of ZooKeeper's Java main classes.
     pub(super) fn is_from_script(&self) -> bool {
         self.arguments
             .iter()
@@ -113,6 +114,7 @@ pub(super) struct Executable<'a> {
     pub path: &'a Path,
     /// The path to execute: the open descriptor under `/proc` if possible, otherwise `path`.
     runs_as: PathBuf,
+    /// The file's metadata when it was opened, to detect a later change.
     stamp: FileStamp,
     _file: File,
 }

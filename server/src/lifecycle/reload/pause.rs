@@ -15,6 +15,8 @@ const NODE_NS: u64 = 500;
 const DATA_BYTE_NS: u64 = 1;
 const TXN_NS: u64 = 2000;
 const TXN_BYTE_NS: u64 = 2;
+/// The cost per byte of log records that recovery scans although the snapshot already contains
+/// them.
 const COVERED_BYTE_NS: u64 = 1;
 const CONNECTION_NS: u64 = 10_000;
 const WATCH_NS: u64 = 1000;
@@ -23,14 +25,16 @@ const WATCH_NS: u64 = 1000;
 const START_MS: u64 = 50;
 /// The time that an ensemble member needs to find the leader and catch up with it.
 const JOINING_MS: u64 = 100;
-/// A startup with a lower baseline cost is too short for calibration.
+/// A startup whose baseline cost is below this is too short to measure the machine's speed. The
+/// baseline costs are then used unscaled.
 const MIN_CALIBRATION_NS: u64 = 50_000_000;
-/// However fast a startup was, the estimate is at least this share of the baseline.
+/// The lower limit of [`RecoverySpeed`]: however fast the startup was, loading is estimated to take
+/// at least this percentage of the baseline cost.
 const MIN_PERCENT: u64 = 50;
-/// A shorter replay is not worth a snapshot.
+/// A reload takes a snapshot first only if replaying the log would take longer than this.
 const MAX_REPLAY_MS: u64 = 100;
-/// The minimum CPU time by which a slowdown is computed. With less, a single preemption would look
-/// like a busy machine.
+/// A [`Slowdown`] divides the wall time by at least this much CPU time. For shorter work, a single
+/// preemption would otherwise look like a busy machine.
 const MIN_SAMPLE: Duration = Duration::from_millis(10);
 
 /// What a new binary has to load.
@@ -38,6 +42,7 @@ const MIN_SAMPLE: Duration = Duration::from_millis(10);
 pub(crate) struct StateSize {
     pub nodes: u64,
     pub data_bytes: u64,
+    /// The part of the transaction log that must be read after the snapshot.
     pub backlog: ReplaySize,
     pub connections: u64,
     pub watches: u64,
@@ -73,6 +78,7 @@ pub(crate) struct Slowdown(u64);
 
 impl Slowdown {
     pub(crate) const NONE: Self = Self(100);
+    /// Up to this slowdown, the machine does not count as busy.
     pub(crate) const NEGLIGIBLE: Self = Self(125);
 
     /// Times work that runs on the calling thread only.

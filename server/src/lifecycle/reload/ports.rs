@@ -41,7 +41,8 @@ pub(super) fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
         .collect()
 }
 
-/// Returns the TLS port of the own `server.N` line, without which a server can start.
+/// Returns the TLS port of this server's `server.N` line. It is separate from [`configured_ports`]
+/// because the server can start even if this port cannot be opened.
 pub(super) fn line_port(config: &ServerConfig) -> Option<ConfiguredPort> {
     let address = line_ports::configured_address(config)?;
     Some(ConfiguredPort { option: SECURE_CLIENTS, address })

@@ -35,7 +35,8 @@ fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
         "super_digest": access.super_digest.as_ref().map(|digest| digest.reveal()),
         "has_sasl_provider": security.providers.sasl,
         "enforced": security.enforced_schemes,
-        // A fingerprint of the secret: the password for an id that no session has.
+        // Only a fingerprint of the secret is passed on: the password that it gives for session id
+        // 0, which no session has.
         "session_secret": handoff::to_base64(&schemes.session_password(SessionId::NONE)),
     })
 }
@@ -100,6 +101,8 @@ impl<'a> Revalidator<'a> {
             if self.has_changed("digest") {
                 return Some("digest authentication was disabled, or its algorithm has changed");
             }
+            // Close the connection if this id has become the superuser, or is no longer the
+            // superuser.
             if (self.before["super_digest"] == id) != (self.now["super_digest"] == id) {
                 return Some("superDigest has changed for this user");
             }

@@ -28,11 +28,12 @@ pub(crate) enum StopReason {
 pub(super) struct Receiver {
     /// Set by SIGUSR2, also while no server runs.
     is_reload_requested: Arc<AtomicBool>,
-    /// Sends a channel to the signal thread, which blocks signals until that channel is closed.
+    /// Requests a *hold* from the signal thread. Each request is the receiving end of a new
+    /// channel, and the thread blocks the signals until that channel is closed.
     holds: mpsc::Sender<mpsc::Receiver<()>>,
 }
 
-/// A [`Receiver`] whose thread does not run yet.
+/// A [`Receiver`] whose thread does not run yet. The field becomes its `is_reload_requested`.
 pub(super) struct BlockedSignals(Arc<AtomicBool>);
 
 /// Signals stay pending until this is dropped.

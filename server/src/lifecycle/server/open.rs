@@ -127,7 +127,8 @@ fn configure_metrics(config: &ServerConfig, metrics: &Metrics) {
     }
 }
 
-/// Loads the tree from the files. The speed of that predicts the pause of a later reload.
+/// Loads the tree from the data files. Also returns how fast that was, from which the pause of a
+/// later reload is estimated.
 fn recover(
     config: &ServerConfig,
     metrics: &Metrics,
@@ -156,7 +157,7 @@ fn open_ledger(config: &ServerConfig, store: &Arc<Mutex<Store>>) -> Result<Ledge
         .map_err(Failure::with_context("cannot open the transaction log"))
 }
 
-/// `peer` is `None` for a standalone server.
+/// Creates the core of an ensemble member, or of a standalone server if `peer` is `None`.
 fn new_core(
     config: &ServerConfig,
     options: CoreOptions,
@@ -221,7 +222,8 @@ fn open_peer(
         durable.last_zxid, durable.accepted, durable.current
     );
     let ensemble = ensemble.clone();
-    // Servers that start in the same millisecond get different seeds.
+    // Mix the server id into the high bits, so that servers which start in the same millisecond get
+    // different random seeds.
     let seed = now.wall_ms as u64 ^ ((ensemble.my_id.0 as u64) << 48);
     Ok(Some(Peer::member(
         config.peer_options(&ensemble, seed),

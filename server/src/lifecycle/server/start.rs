@@ -136,6 +136,8 @@ impl Opened {
     fn needs_snapshot(&self) -> bool {
         // A member's tree may hold transactions that were never committed.
         let is_member = self.services.config.ensemble.is_some();
+        // A member takes no snapshot, because its tree may hold transactions that were never
+        // committed. A standalone server needs none if its newest snapshot is up to date.
         if is_member || self.snapshot_zxid == Some(self.tree.last_zxid()) {
             return false;
         }

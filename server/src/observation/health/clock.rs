@@ -9,11 +9,13 @@ use oxkeeper_replica::request::Now;
 
 /// Smallest wall clock jump to report. NTP adjustments are smaller.
 const MIN_JUMP_MS: i64 = 5_000;
-/// The minimum delay over one to two of these periods is an upper bound on the skew.
+/// The length of the periods for which the minimum delay is kept. Lag only adds to a delay, so the
+/// minimum over the current and the previous period is an upper bound on the skew.
 const SKEW_PERIOD_MS: u64 = 60_000;
-/// Two clocks drift apart by at most one millisecond in this many.
+/// Two clocks are assumed to drift apart by at most 1 ms in every `DRIFT_DIVISOR` ms.
 const DRIFT_DIVISOR: u64 = 2_000;
-/// A server that applies nothing for this long has no backlog.
+/// How long the delay of the last transaction is reported as this server's lag. A server that has
+/// applied nothing for this long has no transactions waiting.
 const LAG_RETENTION_MS: u64 = 5_000;
 /// Interval between requests for the leader's time.
 const MEASURE_INTERVAL_MS: u64 = 10_000;
@@ -23,20 +25,23 @@ const RETRY_INTERVAL_MS: u64 = 60_000;
 /// A measurement stays valid for this long after the next one is due.
 const MEASURE_GRACE_MS: u64 = 10_000;
 
+/// The evidence about this server's wall clock, and about its offset from the leader's.
 #[derive(Default)]
 pub(super) struct ClockLog {
-    /// Wall clock minus monotonic clock.
+    /// The wall clock minus the monotonic clock at the last check. It changes when the wall clock
+    /// is set.
     difference_ms: Option<i64>,
     /// The size of the last jump of the wall clock, and when it was noticed on the monotonic clock.
     jump: Option<(i64, u64)>,
     /// When this server last connected to a leader.
     connected_ms: u64,
-    /// How long the synchronisation took. The first transactions after it may be that old.
+    /// The duration of the last synchronisation with the leader. The first transactions after it
+    /// have waited for it, so their delay may be that long without any skew.
     sync_ms: u64,
     delays: Delays,
 }
 
-/// What is known since the last change of the leader or of this clock.
+/// The delay samples since the leader last changed or a wall clock last jumped.
 #[derive(Default)]
 struct Delays {
     /// The start of the current period of [`SKEW_PERIOD_MS`].
@@ -46,21 +51,25 @@ struct Delays {
     /// The minimum delay in the previous period.
     before_ms: Option<i64>,
     last: Option<Sample>,
-    /// The smallest delay, allowing for drift.
+    /// The sample with the smallest delay, which estimates the skew. A newer sample also replaces
+    /// it if its delay is larger by no more than clock drift explains.
     baseline: Option<Sample>,
     measurement: Option<Measurement>,
 }
 
+/// The delay of a transaction, and the monotonic instant at which it was observed.
 #[derive(Clone, Copy)]
 struct Sample {
     at_ms: u64,
     delay_ms: i64,
 }
 
+/// The result of asking the leader for its time.
 #[derive(Clone, Copy)]
 struct Measurement {
-    /// `None` if the leader did not answer.
+    /// By how much our wall clock is ahead of the leader's; `None` if the leader did not answer.
     ahead_ms: Option<i64>,
+    /// The instant from which the leader may be asked again.
     next_ms: u64,
 }
 
@@ -79,7 +88,8 @@ impl ClockLog {
         let elapsed_ms = |sample: Sample| now_ms.saturating_sub(sample.at_ms);
         let growth_ms = |sample: Sample| delay_ms.saturating_sub(sample.delay_ms);
 
-        // Lag cannot grow faster than time passes, so a clock was set.
+        // Lag cannot grow faster than time passes. If the delay has grown faster, one of the two
+        // wall clocks has jumped, and the earlier samples are invalid.
         if delays.last.is_some_and(|last| growth_ms(last) > elapsed_ms(last) as i64 + MIN_JUMP_MS) {
             *delays = Delays::default();
         }
@@ -93,6 +103,8 @@ impl ClockLog {
         }
     }
 
+    /// Returns whether to ask the leader for its time: a recent transaction had a large delay, and
+    /// no earlier request is still within its interval.
     pub(super) fn needs_measurement(&self, now_ms: u64) -> bool {
         let is_suspect = |last: Sample| {
             last.delay_ms > ClockFacts::MAX_DELAY_MS && now_ms < last.at_ms + 2 * SKEW_PERIOD_MS
@@ -111,10 +123,14 @@ impl ClockLog {
         let measured =
             self.delays.measurement.filter(|it| now_ms < it.next_ms + MEASURE_GRACE_MS)?;
         let baseline_ms = self.delays.baseline?.delay_ms;
+        // Without an answer from the leader, the smallest delay serves as the skew. But if waiting
+        // for the synchronisation can explain that delay, no skew is assumed.
         let may_be_backlog = (0..self.sync_ms as i64 + MIN_JUMP_MS).contains(&baseline_ms);
         Some(measured.ahead_ms.unwrap_or(if may_be_backlog { 0 } else { baseline_ms }))
     }
 
+    /// Returns this server's replication lag: the delay of the last transaction minus the skew.
+    /// Returns `None` if there is no recent transaction, or the skew is unknown.
     pub(super) fn own_lag(&self, now_ms: u64) -> Option<OwnLag> {
         let last = self.delays.last.filter(|last| now_ms < last.at_ms + LAG_RETENTION_MS)?;
         Some(OwnLag {
@@ -123,6 +139,8 @@ impl ClockLog {
         })
     }
 
+    /// Checks for a jump of the wall clock since the last call, and returns the facts for the
+    /// health checks.
     pub(super) fn facts(&mut self, now: Now) -> ClockFacts {
         self.delays.rotate_period(now.mono_ms);
         let difference_ms = now.wall_ms - now.mono_ms as i64;
@@ -149,6 +167,8 @@ impl ClockLog {
 }
 
 impl Delays {
+    /// Begins a new period if the current one is over. Its minimum is kept as the previous
+    /// period's, unless it began two or more periods ago.
     fn rotate_period(&mut self, now_ms: u64) {
         let age_ms = now_ms.saturating_sub(self.period_ms);
         if age_ms >= SKEW_PERIOD_MS {

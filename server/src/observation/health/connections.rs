@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-/// A refusal is reported at least this long, so that a count near the limit causes one finding.
+/// A refusal is reported for at least this long. Otherwise the finding would appear and disappear
+/// repeatedly while the number of connections stays near the limit.
 const RETENTION_MS: u64 = 10_000;
 
 /// The last refusal by `maxClientCnxns` and by `maxCnxns`, keyed by the option's name.
@@ -22,7 +23,8 @@ struct RefusedConnection {
 }
 
 impl RefusedConnections {
-    /// Records a refused client, if the configured `limits` of its port are the reason.
+    /// Records that a client was refused. It checks `limits` again to find out which option was the
+    /// reason, and records nothing if they would admit the client.
     pub(crate) fn record(&self, limits: &Arc<ConnectionLimits>, client: IpAddr, now_ms: u64) {
         let (option, max) = match limits.check(client) {
             Ok(()) => return,
@@ -33,7 +35,8 @@ impl RefusedConnections {
         unpoisoned(self.0.lock()).insert(option, refused);
     }
 
-    /// Returns the limits that have just refused a client, or would refuse it again.
+    /// Returns the limits that have just refused a client, or would refuse it again. Client
+    /// addresses are included only if `shows_clients` is set.
     pub(crate) fn reached_limits(&self, now_ms: u64, shows_clients: bool) -> Vec<ReachedLimit> {
         let mut refusals = unpoisoned(self.0.lock());
         refusals.retain(|_, refused| {

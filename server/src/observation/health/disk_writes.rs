@@ -17,6 +17,7 @@ impl DiskWrites {
         };
     }
 
+    /// Records why a snapshot from the leader could not be stored. `None` clears the error.
     pub(crate) fn set_leader_snapshot_error(&self, error: Option<String>) {
         unpoisoned(self.0.lock()).leader_snapshot = error;
     }
@@ -25,6 +26,8 @@ impl DiskWrites {
         unpoisoned(self.0.lock()).failures.contains_key(&write)
     }
 
+    /// Records the monotonic instant at which the data file monitor began its writes, or `None`
+    /// once they have finished. This lets the health checks notice a write that hangs.
     pub(crate) fn set_writing_since(&self, since_ms: Option<u64>) {
         unpoisoned(self.0.lock()).writing_since_ms = since_ms;
     }

@@ -3,6 +3,7 @@
 
 use oxkeeper_monitor::health::FsyncFacts;
 
+/// The median is taken over the fsyncs of this many recent seconds.
 const WINDOW_SECONDS: u64 = 60;
 
 pub(super) struct FsyncMedian {
@@ -16,7 +17,8 @@ pub(super) struct FsyncMedian {
 #[derive(Clone, Copy, Default)]
 struct Bucket {
     second: u64,
-    /// Slow fsyncs minus fast ones.
+    /// The number of fsyncs in this second that exceeded `FsyncFacts::MAX_MEDIAN_MS`, minus the
+    /// number of those that did not. A positive sum over the window means that the median is slow.
     balance: i64,
 }
 
@@ -44,7 +46,8 @@ impl FsyncMedian {
     }
 
     pub(super) fn is_slow(&self, now_ms: u64) -> bool {
-        // On an idle server, a short burst would otherwise be the median of a whole minute.
+        // Require slow fsyncs to span a whole window. An idle server has few samples, so one short
+        // burst of slow fsyncs would otherwise make up the median for a minute.
         let has_lasted = self.episode.is_some_and(|(first, last)| last >= first + WINDOW_SECONDS);
         let recent = self.buckets.iter().filter(|it| now_ms / 1000 < it.second + WINDOW_SECONDS);
         has_lasted && recent.map(|bucket| bucket.balance).sum::<i64>() > 0

@@ -9,8 +9,10 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{LearnerView, LinkId, Sid};
 use std::collections::{BTreeMap, VecDeque};
 
+/// The minimum interval between two entries of `LagTracker::sent`.
 const SAMPLE_INTERVAL_MS: u64 = 500;
-/// The limit on samples, which cover at least an hour. A longer lag is reported too low.
+/// The limit on entries of `LagTracker::sent`. They cover at least an hour; a lag that is longer
+/// than the entries cover is reported too low.
 const MAX_SAMPLES: usize = 7_200;
 
 #[derive(Default)]
@@ -23,9 +25,10 @@ pub(super) struct LagTracker {
 struct LinkProgress {
     /// When the learner was first seen synchronised.
     joined_ms: u64,
-    /// The last zxid at that time. What a follower gets by synchronisation needs no ACK.
+    /// The last zxid that had been sent at `joined_ms`. The learner counts as having reached it,
+    /// because a follower does not acknowledge each transaction that its synchronisation delivers.
     joined_at: Zxid,
-    /// The zxid in its last PING reply.
+    /// The highest zxid in the learner's PING replies; -1 before the first reply.
     received: Zxid,
 }
 
@@ -71,12 +74,16 @@ impl LagTracker {
         }
     }
 
+    /// Returns the lag of one learner, or `None` if it is not behind.
     fn lag(&self, now_ms: u64, learner: &LearnerView, link: &LinkProgress) -> Option<LearnerLag> {
+        // Returns when the first sampled transaction after `position` had been sent, but no time
+        // before the learner joined. A learner at `position` has been behind since then.
         let next_sent_ms = |position: Zxid| {
             let next = self.sent.partition_point(|(zxid, _)| *zxid <= position);
             self.sent.get(next).map(|(_, at_ms)| link.joined_ms.max(*at_ms))
         };
 
+        // Observers send no ACKs for transactions, so only their PING replies show their position.
         let confirmed = if learner.is_observer { link.received } else { learner.acknowledged };
         let position = confirmed.max(link.joined_at);
         let unreceived_ms = next_sent_ms(link.received.max(confirmed));

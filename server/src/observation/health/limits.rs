@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 /// How long a large request or response stays reported.
 const FRAME_RETENTION_MS: u64 = 600_000;
-/// The limit on remembered frames. The smallest one makes room for another.
+/// The limit on remembered frames (requests or responses). Beyond it, the smallest is dropped.
 const MAX_FRAMES: usize = 32;
 
 /// Usage of operating system resources.
@@ -24,7 +24,8 @@ pub(crate) struct Resources {
 #[derive(Default)]
 pub(crate) struct LimitObservations {
     resources: Mutex<Resources>,
-    /// The last large frame of each kind, path and client's host, and when it was seen.
+    /// The last large frame for each combination of direction, opcode, path and client IP address,
+    /// with the monotonic instant at which it was seen. Sorted by size, the largest first.
     frames: Mutex<Vec<(LargeFrame, u64)>>,
 }
 

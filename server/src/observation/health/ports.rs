@@ -7,9 +7,10 @@ use std::sync::Mutex;
 
 #[derive(Default)]
 pub(crate) struct PortObservations {
-    /// By option. The system may have chosen the number.
+    /// The bound number of each HTTP port, keyed by the option that configures it. It differs from
+    /// the configured number if that is 0.
     http: Mutex<BTreeMap<&'static str, u16>>,
-    /// By purpose.
+    /// The ports that could not be opened, keyed by `UnservedPort::purpose`, such as `client`.
     unserved: Mutex<BTreeMap<&'static str, UnservedPort>>,
 }
 

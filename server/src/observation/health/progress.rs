@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// A longer gap between two samples means that the process was paused.
 const PAUSE_MS: u64 = 1_000;
 
-/// Since when this process has run without a pause, such as by SIGSTOP or of its virtual machine.
+/// Tracks when the process was last paused, for example by SIGSTOP or because its virtual machine
+/// was suspended. All times are instants on the monotonic clock.
 pub(crate) struct PauseTracker {
+    /// When the last pause ended, or else when the server started.
     since_ms: AtomicU64,
+    /// When the sampling (maintenance) thread last woke up.
     sampled_ms: AtomicU64,
     is_asleep: AtomicBool,
 }
@@ -52,10 +55,11 @@ impl PauseTracker {
 /// Commit progress at the last sample.
 #[derive(Default)]
 pub(super) struct CommitProgress {
+    /// The last committed zxid.
     last: Zxid,
     /// When `last` was first seen.
     advanced_ms: u64,
-    /// When a later proposal was first seen.
+    /// When an uncommitted proposal was first seen after that commit; `None` if there is none.
     proposed_ms: Option<u64>,
 }
 
@@ -73,6 +77,7 @@ impl CommitProgress {
             *self = Self { last: committed, advanced_ms: now_ms, proposed_ms: None };
         }
         self.proposed_ms = has_proposals.then(|| self.proposed_ms.unwrap_or(now_ms));
+        // Each commit is progress, so a request counts as stalled only from the last commit on.
         let requested_ms = requested_ms.map(|requested_ms| requested_ms.max(self.advanced_ms));
         self.proposed_ms.into_iter().chain(requested_ms).min()
     }

@@ -18,7 +18,8 @@ const MAX_SESSIONS: usize = 64;
 #[derive(Default)]
 pub(crate) struct RefusedClients {
     oversized: Mutex<Option<OversizedRequests>>,
-    /// The zxid is part of the key: a client that returns with another one was served meanwhile.
+    /// Keyed by the session and the last zxid that its client has seen. A client that comes back
+    /// with another zxid has been served by some server meanwhile, so it gets a new entry.
     ahead: Mutex<BTreeMap<(SessionId, Zxid), SessionAhead>>,
 }
 
@@ -42,11 +43,14 @@ impl RefusedClients {
         });
     }
 
+    /// Returns the latest series of oversized requests. The client's session and address are
+    /// included only if `shows_clients` is set.
     pub(crate) fn oversized_requests(&self, shows_clients: bool) -> Option<OversizedRequests> {
         let series = (*unpoisoned(self.oversized.lock()))?;
         Some(OversizedRequests { client: series.client.filter(|_| shows_clients), ..series })
     }
 
+    /// Records that a client was refused because it has seen a later zxid than this server has.
     pub(crate) fn record_ahead(
         &self,
         now_ms: u64,

@@ -7,8 +7,10 @@ use std::sync::Mutex;
 
 #[derive(Default)]
 pub(crate) struct Replacements {
-    /// The last mismatch in the present data.
+    /// The zxid of the last digest mismatch in the current tree. A snapshot from the leader clears
+    /// it.
     mismatch: Mutex<Option<Zxid>>,
+    /// The last replacement, for the health check `data-replaced`.
     last: Mutex<Option<ReplacedData>>,
 }
 

@@ -67,10 +67,13 @@ pub struct ElectionLinks {
     me: Sid,
     /// `multiAddress.enabled`: the initial message lists all election addresses of this server.
     sends_all_addresses: bool,
+    /// Whether other members may run ZooKeeper 3.4 (`oxkeeper.compatibleWith=3.4`).
     is_compatible_with_3_4: bool,
     /// `quorumListenOnAllIPs`.
     listens_on_all: bool,
+    /// `electionPortBindRetry`, for the error message when binding has failed.
     bind_retries: u32,
+    /// The duration within which a new connection must send or receive its initial message.
     initial_message_timeout_ms: u64,
     tcp_timers: TcpTimers,
     /// Holds this server's id and election addresses.
@@ -87,11 +90,13 @@ pub struct ElectionLinks {
     listeners: Listeners,
     /// `None`: connections use neither TLS nor SASL.
     handshakes: Option<Handshakes<Sid>>,
-    /// Connections with more to read than one iteration allows.
+    /// Connections that reached the limit on reads in one loop iteration. They cause no new poll
+    /// event, so the next tick reads them again.
     readable: BTreeSet<Token>,
     /// [`MAX_NON_MEMBERS`], or fewer if descriptors were scarce at the last accept.
     max_non_members: usize,
-    /// The id for the next observer that has none. It counts down, as in ZooKeeper.
+    /// The id to assign to the next observer that connects without a server id. It counts down from
+    /// -1, as in ZooKeeper.
     next_anonymous: i64,
     /// The notifications that the peer thread has not taken yet, each with its sender.
     received: VecDeque<(Sid, Bytes)>,
@@ -102,8 +107,10 @@ pub struct ElectionLinks {
     rpc_frames: Vec<(Sid, rpc_frame::RpcFrame)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
-    /// Servers that have refused a connection.
+    /// Servers whose election port has refused a TCP connection (`ECONNREFUSED`) since
+    /// [`Self::take_refusing_peers`] was last called.
     refusing: BTreeSet<Sid>,
+    /// Set when the election port cannot be bound. The server must then exit.
     failure: Option<Failure>,
     scratch: Vec<u8>,
 }
@@ -275,7 +282,7 @@ impl ElectionLinks {
     }
 
     /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
-    /// it.
+    /// it. If there is no connection to the receiver, dials it at a limited rate.
     pub fn send_heartbeat(&mut self, registry: &Registry, heartbeat: &LeaseMessage, now_ms: u64) {
         let remote = self.remote(registry, heartbeat.to());
         let Some(token) = remote.link else {
@@ -406,6 +413,7 @@ impl ElectionLinks {
         non_members.sort_by_key(|sid| {
             self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
         });
+        // Keep in the list only those that must go to make room for one new entry.
         non_members.truncate((non_members.len() + 1).saturating_sub(self.max_non_members));
         for sid in non_members {
             self.forget(registry, sid);

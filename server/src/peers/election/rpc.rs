@@ -19,8 +19,8 @@ use oxkeeper_zab::{HostPort, Sid};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex};
 
-/// The size of a chunk of a response, and the normal limit of a request. TCP sends as much without
-/// waiting for an acknowledgement.
+/// The size of a chunk of a response, and the normal limit of a request. TCP can send this many
+/// bytes without waiting for an acknowledgement, so a chunk does not hold back a heartbeat.
 pub const CHUNK_BYTES: usize = 12 << 10;
 /// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
 pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
@@ -52,6 +52,7 @@ pub struct RpcRequest {
 #[derive(Default)]
 pub struct RpcState {
     state: Mutex<State>,
+    /// Notified when a frame arrives that answers one of our requests.
     arrived: Condvar,
 }
 
@@ -65,8 +66,9 @@ struct State {
     handler: Option<Handler>,
     /// Handles the requests that begin with [`MEMBERSHIP_PREFIX`].
     membership_handler: Option<Handler>,
-    /// For each member that has ignored a request: its connection at that time, and until when it
-    /// gets no further ones.
+    /// For each member that has ignored a request: its connection at that time (`None` if there was
+    /// none), and a monotonic instant. Until that instant, calls to the member fail at once, unless
+    /// its connection has changed.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
 }
 
@@ -143,12 +145,16 @@ impl State {
 /// The progress of a request to one member.
 struct Exchange {
     member: Sid,
+    /// The frame to send next: first the request, then each request for a further chunk.
     unsent: Option<RpcFrame>,
     /// The connection on which the request was sent.
     link: Option<Token>,
+    /// Whether the member has answered with any frame.
     is_accepted: bool,
+    /// The monotonic instant by which the next frame from the member must arrive.
     deadline_ms: u64,
     received: Vec<u8>,
+    /// `None` while the exchange is in progress. On success, the response is in `received`.
     outcome: Option<Result<(), RpcError>>,
 }
 
@@ -237,6 +243,8 @@ impl PeerRpc {
         self.0.lock().addresses(sid)
     }
 
+    /// Sends the first chunk of the response to a request, and keeps the rest until the caller
+    /// fetches it.
     pub fn respond(&self, RpcRequest { from, id, .. }: RpcRequest, response: Vec<u8>) {
         let mut state = self.state();
         if state.pending_responses.len() >= MAX_PENDING_RESPONSES {

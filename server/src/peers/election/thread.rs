@@ -3,6 +3,9 @@
 //!
 //! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
 //! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.
+//!
+//! A *heartbeat* requests or grants a lease, which allows a member to serve clients for a limited
+//! time. `Leases` creates and interprets the heartbeats, and this thread only transports them.
 
 use super::links::ElectionLinks;
 use super::rpc::RpcState;
@@ -88,8 +91,12 @@ impl ElectionThread {
         }
     }
 
+    /// Passes the received heartbeats to the leases, and sends their replies and the heartbeats
+    /// that are due.
     fn exchange_heartbeats(&self, links: &mut ElectionLinks, now_ms: u64) {
-        // The iterator is lazy, so the leases tick before they handle the received heartbeats.
+        // The order of the calls differs from the order of the lines. `filter_map` is lazy, so
+        // `Leases::tick` runs first, when the chain is built. `handle_heartbeat` runs afterwards,
+        // inside the loop. The replies are sent first, and the heartbeats from `tick` last.
         let replies = links
             .take_heartbeats()
             .into_iter()
@@ -106,6 +113,7 @@ impl ElectionThread {
     /// Waits for an event or the next timer.
     fn sleep(&mut self, events: &mut Events) {
         let mut wait_ms = 0;
+        // The closure computes `wait_ms`, and returns true if there is work that forbids sleeping.
         let may_sleep = self.election.wakeup.prepare_to_sleep(|| {
             let links = self.election.lock();
             let next_ms =

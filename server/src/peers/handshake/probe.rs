@@ -41,6 +41,8 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
     if security.tls.as_ref().is_none_or(|tls| !tls.is_used_outbound) {
         return Ok(());
     }
+    // In TLS 1.3, the peer rejects our certificate only after our side of the handshake has
+    // finished. So wait briefly, and then check for an alert or a closed connection.
     std::thread::sleep(PROBE_ALERT_DELAY);
     match established.connection.stream.read(&mut [0]) {
         Ok(0) => Err(ErrorKind::ConnectionAborted.into()),

@@ -71,8 +71,8 @@ impl LinkTls {
         Ok(Some(Self { context, is_used_outbound: options.ssl_quorum, mode, detection_timeout }))
     }
 
-    /// Begins a session with a server that we have dialled. Its certificate must name the host of
-    /// its line, or the address.
+    /// Begins a TLS session with a server that we have connected to. Its certificate must name
+    /// either `host`, which comes from its `server.N` line, or the IP address.
     pub fn dial(&self, host: &str, address: IpAddr) -> Session {
         self.context.dial(&[host, &address.to_string()])
     }

@@ -68,7 +68,8 @@ pub(crate) struct Established {
     pub connection: Connection,
     /// The first message of a server that has connected to the election port.
     pub initial_message: Option<InitialMessage>,
-    /// What the peer has sent after the handshake.
+    /// What the peer has sent after the handshake. The caller must process these bytes before it
+    /// reads from the connection.
     pub received: Vec<u8>,
 }
 
@@ -88,6 +89,7 @@ pub(crate) struct Handshake {
     deadline: Instant,
     received: Vec<u8>,
     has_received_data: bool,
+    /// Whether all that the peer has sent is a [`tls_probe`].
     is_probe: bool,
     is_auth_refused: bool,
 }
@@ -176,6 +178,9 @@ impl Handshake {
             if expects_initial_message { Some(self.read_initial_message()?) } else { None };
 
         if let Some(sasl) = &security.sasl {
+            // On the quorum port, a learner always sends first. On the election port, a server that
+            // does not authenticate may send nothing more until it hears from us. So if
+            // authentication is optional there, wait only briefly for it to begin.
             let must_send_first = !expects_initial_message || sasl.is_required;
             let auth_start_deadline = if must_send_first {
                 self.deadline
@@ -402,7 +407,8 @@ impl Handshake {
         Ok(())
     }
 
-    /// Waits for the socket. Returns false when the time is over.
+    /// Waits for an event on the socket. Returns false if `until` has passed without one, and an
+    /// error if the handshake was cancelled.
     fn wait(&mut self, until: Instant) -> Result<bool, String> {
         let mut events = Events::with_capacity(2);
         let remaining = until.saturating_duration_since(Instant::now());

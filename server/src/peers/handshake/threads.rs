@@ -23,7 +23,7 @@ const MAX_ACCEPTED: usize = 128;
 /// The limit on accepted connections that wait for a thread. A new one replaces the oldest one that
 /// has sent nothing.
 const MAX_WAITING: usize = 1024;
-/// A handshake that runs has a socket, a poll and a waker.
+/// The file descriptors that a running handshake uses: its socket, a poll and a waker.
 const DESCRIPTORS_PER_HANDSHAKE: usize = 3;
 /// The limit on running handshakes of outgoing connections. It includes cancelled ones, since a KDC
 /// may block their threads for minutes.
@@ -45,7 +45,7 @@ pub(crate) struct FinishedHandshake<K> {
     pub outcome: Result<Established, HandshakeFailure>,
 }
 
-/// The handshakes of one port.
+/// The TLS and SASL handshakes of one port. `K` is the caller's id for a server that it dials.
 pub(crate) struct Handshakes<K> {
     security: Arc<LinkSecurity>,
     port: Port,
@@ -53,8 +53,9 @@ pub(crate) struct Handshakes<K> {
     /// The hosts of all members, which may authenticate.
     hosts: Arc<[String]>,
     reports: Arc<Queue<Report<K>>>,
-    /// By serial number, so the oldest comes first.
+    /// The handshakes that have a thread, keyed by serial number, so that the oldest comes first.
     running: BTreeMap<u64, Running<K>>,
+    /// Accepted connections that wait for a thread, oldest first.
     waiting: VecDeque<Connection>,
     /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
     max_accepted: usize,
@@ -190,6 +191,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     ) {
         let descriptors =
             headroom.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_PER_HANDSHAKE + MAX_WAITING);
+        // Divide the available descriptors so that each running handshake leaves at least one more
+        // for a waiting connection.
         self.max_accepted = (descriptors / (DESCRIPTORS_PER_HANDSHAKE + 1)).clamp(1, MAX_ACCEPTED);
         // Allow at least two waiting connections. With only one, a new connection that sends
         // nothing would evict a server that has already sent data.

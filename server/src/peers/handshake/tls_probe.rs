@@ -18,8 +18,9 @@ use std::time::{Duration, Instant};
 /// A truncated ClientHello, which a TLS port answers with an alert. A plaintext port reads a server
 /// id and an invalid message length, and closes the connection.
 const TLS_PROBE: &[u8] = b"\x16\x03\x03\x00\x14\x01\x00\x00\x10\x03\x03oxkeeper probe";
-/// As much of an initial message as ZooKeeper needs to rule out TLS. A port that accepts plaintext
-/// waits for the rest.
+/// The first five bytes of a plaintext initial message, which is what ZooKeeper reads to tell TLS
+/// from plaintext. A port that accepts plaintext waits for the rest, and a TLS-only port closes the
+/// connection.
 const PLAINTEXT_PROBE: &[u8] = &[0xff; 5];
 /// The type of the TLS record that holds an alert.
 const ALERT: u8 = 0x15;
@@ -47,6 +48,8 @@ pub fn find_mismatches(
     })
 }
 
+/// Probes one address. The answer to the TLS probe can only suggest a mismatch, so the plaintext
+/// probe must then confirm it.
 fn mismatch(to: &HostPort, uses_tls: bool) -> Option<TlsMismatch> {
     let (response, elapsed) = send(to, TLS_PROBE, TLS_PROBE_TIMEOUT)?;
     let (suspected, confirmation) = match response {

@@ -53,6 +53,8 @@ impl Peers {
     fn on_connected(&mut self, dialled: OutboundConnection<LinkId>, now_ms: u64) {
         match self.handshakes.as_mut().filter(|it| it.needs_outbound_handshake()) {
             Some(handshakes) => {
+                // Tell the core that the TCP connection is up, although the link opens only after
+                // its handshake.
                 self.inputs.push(Input::Progress { link: dialled.to });
                 handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms);
             }

@@ -9,7 +9,8 @@ use std::path::Path;
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// `None` until the file has been read.
+    /// Whether this server may continue alone, which is so if the file begins with `1`. `None`
+    /// until the file has been read.
     decision: Option<bool>,
     next_read_ms: u64,
 }

@@ -29,10 +29,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// reconnects. The limit is this large because a learner that receives or writes a snapshot reads
 /// nothing else for minutes. Queues share the memory of their transactions.
 const MAX_QUEUE_BYTES: usize = 512 << 20;
-/// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as
-/// packets. PINGs and ACKs cannot overtake these bytes.
+/// Packets are encoded at once until this many encoded bytes wait for the socket. Later packets are
+/// queued without being encoded. The limit is small because PINGs and ACKs can overtake queued
+/// packets, but not encoded bytes.
 const ENCODED_AHEAD_BYTES: usize = 128 << 10;
-/// Unsent bytes beyond which a synchronisation waits.
+/// The thread that sends a synchronisation waits while more than this many of its bytes are unsent.
 const SYNC_WINDOW_BYTES: usize = 4 << 20;
 
 /// Returns whether this server has dialled the link, which then leads to its leader or observer
@@ -60,11 +61,13 @@ pub struct Link {
 
 struct Socket {
     stream: Transport,
+    /// The encoded bytes that are being written to the socket.
     sending: PacketBuffer,
 }
 
 struct State {
-    /// The bytes in [`Socket::sending`].
+    /// The number of bytes in [`Socket::sending`]. It is copied here so that it can be read without
+    /// the socket's lock.
     sending_bytes: usize,
     /// Encoded packets, which are sent after [`Socket::sending`].
     out: PacketBuffer,
@@ -85,7 +88,8 @@ struct State {
 }
 
 impl Link {
-    /// With `message_tracker_size`, that many packets are logged when the link is closed.
+    /// Creates a link. If `message_tracker_size` is set, the link remembers that many of the last
+    /// packets in each direction, and logs them when it is closed.
     pub fn new(
         id: LinkId,
         peer: SocketAddr,
@@ -301,8 +305,9 @@ impl Link {
         self.lock().is_synchronising = true;
     }
 
-    /// Waits for a short time at most. Returns whether [`Self::send_synchronisation`] would not
-    /// block.
+    /// Returns true if [`Self::send_synchronisation`] would not block. Otherwise waits until the
+    /// socket takes bytes, at most for `SYNC_CHECK_INTERVAL`, and returns false so that the caller
+    /// asks again.
     pub fn wait_for_room(&self) -> bool {
         let mut state = self.lock();
         if state.unsent_bytes() <= SYNC_WINDOW_BYTES || state.has_failed {

@@ -47,7 +47,8 @@ pub struct Links {
     pub tasks: Arc<Queue<Task>>,
     /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
-    /// The maintenance thread's ticks for the pause detector of the sleeping peer thread.
+    /// Lets the maintenance thread show that the process is running while the peer thread sleeps,
+    /// so that the peer thread does not take its own sleep for a pause of the process.
     pub pause_ticks: DelegatedTicks,
     /// A snapshot from the leader that has not been installed yet.
     pub received_snapshot: Mutex<Option<Received>>,
@@ -118,6 +119,8 @@ impl Links {
 
     /// Disconnects from the leader. Returns the link if there was one.
     pub fn drop_leader(&self) -> Option<LinkId> {
+        // A server dials only its leader or observer master, so the outgoing link is the one to
+        // close.
         let id = self.lock().keys().copied().find(|id| is_outgoing(*id))?;
         self.submit(Task::Failed(id));
         Some(id)

@@ -11,9 +11,10 @@ use std::io::{self, ErrorKind, IoSlice, Write as _};
 
 /// Buffers up to this size are reused, so that a batch of small writes does not grow a new one.
 const KEPT_BUFFER_BYTES: usize = 64 << 10;
-/// Shorter data is cheaper to copy.
+/// Packet data of at least this size is sent from its shared memory. Shorter data is cheaper to
+/// copy.
 const MIN_SHARED_BYTES: usize = 16 << 10;
-/// Segments per system call.
+/// The limit on the segments that are passed to one vectored write.
 const MAX_SEGMENTS: usize = 32;
 
 /// The encoded output of one connection: `segments`, followed by `tail`. It has no size limit of

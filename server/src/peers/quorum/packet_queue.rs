@@ -12,7 +12,9 @@ use std::collections::VecDeque;
 pub(super) struct PacketQueue {
     /// Sent first: packets that have overtaken the backlog, and those that they must follow.
     front: VecDeque<Packet>,
+    /// The backlog, which is sent when `front` is empty.
     pub(super) packets: VecDeque<Packet>,
+    /// The memory used by the packets in both queues.
     bytes: usize,
 }
 
@@ -29,9 +31,10 @@ impl PacketQueue {
         self.bytes
     }
 
-    /// Queues a packet. PINGs and their replies overtake the backlog, because they carry the
-    /// session reports. So does the BEAT that completes a report, without which no session of the
-    /// learner can expire. ACKs overtake forwarded requests, or the follower would seem stalled.
+    /// Queues a packet. PINGs and their replies overtake the backlog, because they report which
+    /// sessions are alive. The heartbeat (BEAT) that completes such a report overtakes it too,
+    /// because no session of the learner can expire without it. ACKs overtake forwarded requests,
+    /// or the follower would seem stalled.
     pub(super) fn push(&mut self, packet: &Packet) {
         self.bytes += Self::cost(packet);
 

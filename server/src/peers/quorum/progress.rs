@@ -17,7 +17,8 @@ use std::time::Instant;
 /// Reports the progress of one catch-up, at a limited rate.
 #[derive(Clone)]
 pub(super) struct Progress {
-    /// Weak, because the links own a received snapshot, and that owns one of these.
+    /// Weak to avoid a reference cycle: `Links` owns a received snapshot, whose progress callback
+    /// owns a `Progress`.
     links: Weak<Links>,
     link: LinkId,
     reports_to_leader: bool,
@@ -31,8 +32,9 @@ impl Progress {
         Self { links: Arc::downgrade(links), link, reports_to_leader: false, last_report }
     }
 
-    /// Also reports to the leader, which must have asked for it: ZooKeeper and Oxkeeper 0.2.0 would
-    /// close the link.
+    /// Reports to this server's core, and also to the leader with PROGRESS packets. Use it only if
+    /// the leader has asked for them, because ZooKeeper and Oxkeeper 0.2.0 close the link on such a
+    /// packet.
     fn to_leader(links: &Arc<Links>, link: LinkId) -> Self {
         Self { reports_to_leader: true, ..Self::local(links, link) }
     }

@@ -1,4 +1,8 @@
 //! Reads the quorum connections, and decodes packets and snapshots into inputs for the core.
+//!
+//! A *link* is one quorum connection. An *outgoing* link is one that this server has dialled, so it
+//! leads to its leader or observer master. An accepted link is *unidentified* until the learner has
+//! sent its server id. A *turn* is one iteration of the peer thread's loop.
 
 use super::link::{Link, is_outgoing};
 use super::links::Links;
@@ -46,6 +50,7 @@ struct Reader {
     token: Token,
     input: LinkReader,
     progress: CatchUpReports,
+    /// Whether the socket may have unread bytes. If so, the link is in `Readers::ready`.
     is_readable: bool,
     /// The other side has closed the connection. Reading continues until it returns the end.
     is_closed_by_peer: bool,
@@ -229,13 +234,16 @@ impl Readers {
             if let Some(transfer) = reader.progress.transfer() {
                 transfer.report();
             }
-            // A long packet or a snapshot takes time, and its sender is alive meanwhile.
+            // The bytes belong to a long packet or a snapshot that is not complete yet. Report
+            // progress, so that the core does not take the sender for silent.
             if reader.input.is_receiving() || inputs.len() == inputs_before {
                 reader.progress.report_receipt();
                 inputs.push(Input::Progress { link: id });
             }
 
-            // A short read has emptied the socket, but does not reveal the end of the stream.
+            // A read that did not fill the buffer has emptied a plaintext socket, so another system
+            // call can be saved. If the peer has closed the connection, continue until a read
+            // returns the end of the stream, because no further poll event will come.
             if count < self.scratch.len()
                 && reader.link.is_emptied_by_short_read
                 && !reader.is_closed_by_peer

@@ -10,12 +10,14 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Instant, SystemTime};
 
-/// Counts packets as Java does: received ones from the first ACK on, sent ones from after
-/// LEADERINFO on.
+/// The packet counts of one link. As in ZooKeeper, received packets count only after the learner's
+/// first ACK, and sent packets only after LEADERINFO.
 #[derive(Default)]
 pub struct PacketCounts {
     pub total_queued: u64,
+    /// The zxid of the last queued packet that had one.
     pub last_zxid: Zxid,
+    /// Whether the first ACK has been received.
     is_synchronised: bool,
     pub received: u64,
     pub requests: u64,
@@ -59,7 +61,8 @@ impl QueueMeter {
         }
     }
 
-    /// Records the length of the queue after its first packet, before the socket takes some.
+    /// Records the number of packets that wait behind the first one. Call it before writing to the
+    /// socket.
     pub fn record_size(&self) {
         if let Some((recorder, learner)) = &self.recorder
             && self.packets > 0

@@ -18,7 +18,8 @@ const MAX_ADDRESSES: usize = 8;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DialOptions {
     pub strategy: DialStrategy,
-    /// The next address is tried when the one before has not answered for so long.
+    /// The duration after which the next address is tried if the previous attempt has no answer
+    /// yet.
     pub next_address_ms: u64,
     pub socket: SocketOptions,
 }
@@ -26,10 +27,11 @@ pub(crate) struct DialOptions {
 /// How the addresses of one server are tried.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DialStrategy {
-    /// The next attempt runs beside the earlier ones, each of which has this limit.
+    /// Earlier attempts continue when the next one starts. Each attempt times out after `limit_ms`.
     Parallel { limit_ms: u64 },
-    /// The next attempt replaces the earlier one. The last address has no limit; meanwhile the
-    /// names are looked up again, since the server may be about to start elsewhere.
+    /// The next attempt replaces the earlier one. The attempt on the last address has no timeout.
+    /// While it waits, the host names are looked up again, since the server may be about to start
+    /// at another address.
     Sequential,
 }
 
@@ -63,7 +65,8 @@ pub(crate) struct Dialer<K> {
     next_serial: u64,
 }
 
-/// The host that a lookup is for. The serial number reveals a result for an earlier dial.
+/// Identifies the host that a lookup is for: the one at `index` in the dial to the server `to`.
+/// `serial` is that dial's serial number, so that a late result for an earlier dial can be ignored.
 #[derive(Clone, Copy)]
 struct LookupKey<K> {
     to: K,
@@ -71,7 +74,7 @@ struct LookupKey<K> {
     index: usize,
 }
 
-/// The attempt to reach one server.
+/// The state of the effort to reach one server, over all its addresses.
 struct Dial {
     serial: u64,
     hosts: Vec<HostPort>,
@@ -170,6 +173,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         let Some(&Attempt { candidate, deadline_ms, .. }) = dial.attempts.first() else { return };
 
         dial.next_at_ms = now_ms + self.options.next_address_ms;
+        // Index 0 is the original attempt. A later attempt for the same address is an earlier
+        // repetition.
         if let Some(at @ 1..) = dial.attempts.iter().rposition(|it| it.candidate == candidate) {
             dial.attempts.remove(at).connection.close(registry);
         }
@@ -217,6 +222,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
                 continue;
             };
+            // A late result is the second answer to a lookup, which was counted as finished with
+            // its first.
             dial.lookups -= usize::from(!is_late);
             match found {
                 Ok(found) => dial.add(index, &found, now_ms),

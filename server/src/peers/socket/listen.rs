@@ -22,8 +22,10 @@ pub(crate) struct ListenOptions {
     /// If true, one bound address is enough: addresses that have failed are retried only while none
     /// is bound.
     pub allows_partial_bind: bool,
-    /// The limit on unidentified connections while file descriptors are plentiful. One iteration
-    /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
+    /// The limit on accepted connections whose peer has not sent its server id, while file
+    /// descriptors are plentiful. Beyond it, a new connection evicts the oldest. One loop iteration
+    /// accepts only a quarter of this limit, so that a real server is read before a flood of
+    /// connections can evict it.
     pub max_unidentified: usize,
     pub socket: SocketOptions,
 }
@@ -254,6 +256,8 @@ impl Listeners {
         accepted
     }
 
+    /// Returns whether to try to bind an address. With `allows_partial_bind`, one that has failed
+    /// is retried only while no other address is bound.
     fn may_bind(&self, port: &Port) -> bool {
         port.failures == 0 || !self.options.allows_partial_bind || self.bound().next().is_none()
     }
@@ -270,6 +274,7 @@ impl Listeners {
         let bound = found.and_then(|found| {
             let address = oxkeeper_net::listen_address(&found)
                 .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+            // A backlog of -1 selects the default.
             let mut listener = Listener::bind(address, -1)?;
             listener.register(registry, token, Interest::READABLE)?;
             Ok((listener, address))

@@ -14,10 +14,11 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bound on the cache: any process that reaches the election port can send names.
+/// The limit on cached names. It is needed because any process that reaches the election port can
+/// announce host names, which are then looked up.
 const MAX_NAMES: usize = 200;
-/// Callbacks that wait for one late answer. Further callers look the name up again with their next
-/// attempt.
+/// The limit on callers that wait for the late answer to one query. Further callers are not
+/// notified, and see the new addresses at their next lookup.
 const MAX_CALLBACKS: usize = 64;
 
 /// The cache of the whole process.
@@ -43,7 +44,10 @@ struct Pending {
 pub(crate) struct Lookups<K> {
     sender: Sender<LookupResult<K>>,
     receiver: Receiver<LookupResult<K>>,
+    /// The number of lookups whose first answer has not been taken yet.
     outstanding: usize,
+    /// The monotonic instant at which to check for answers. The lookup threads do not wake the
+    /// event loop.
     check_at_ms: u64,
 }
 
@@ -97,7 +101,8 @@ impl<K: Copy + Send + 'static> Lookups<K> {
     }
 }
 
-/// The bare error, EAGAIN, would read like a failure of the name server.
+/// Explains a failure to start a lookup thread. The bare error, EAGAIN, would read like a failure
+/// of the name server.
 fn spawn_error(error: &io::Error) -> io::Error {
     io::Error::other(format!(
         "cannot start a thread for the lookup: {error}; check the thread limit (TasksMax, \

@@ -1,5 +1,8 @@
 //! The steps of a reload that keep its pause short, and that refuse a long one. Clients are served
 //! meanwhile.
+//!
+//! The *pause* is the time for which clients get no answers, mainly while the new binary loads the
+//! snapshot and replays the log.
 
 use super::{
     ENSEMBLE_INTERVAL, ENSEMBLE_TIMEOUT, Exec, POLL_INTERVAL, THREAD_TIMEOUT, stuck_log,

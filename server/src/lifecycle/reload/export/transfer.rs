@@ -53,8 +53,10 @@ impl Locked<'_> {
 }
 
 impl Exec<'_> {
-    /// Takes all locks and executes the new binary, unless the server is still busy. `timeout`
-    /// applies to each wait.
+    /// Takes all locks and executes the new binary. Returns `Ok` with the reason if the server is
+    /// still busy, so that the caller can try again. `paused_ms` is the monotonic instant at which
+    /// reading stopped. `timeout` applies to pausing the transaction writer, and again to closing
+    /// the log.
     pub(super) fn attempt(
         &self,
         paused_ms: u64,
@@ -118,7 +120,8 @@ impl Exec<'_> {
             .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
     }
 
-    /// Completes the state, and replaces the binary.
+    /// Adds the watches, the buffers and the process-level state to `state`, and executes the new
+    /// binary. Returns only if that is refused or fails.
     fn transfer(
         &self,
         locked: &Locked<'_>,

@@ -1,4 +1,7 @@
 //! Accepts connections on the election port, and identifies them by their initial message.
+//!
+//! Only the connection that the server with the higher id has opened is kept. A *link* is one
+//! connection, and it is *unidentified* until its initial message has arrived.
 
 use super::{ElectionLinks, Link, MAX_NON_MEMBERS, MAX_UNIDENTIFIED, Stage};
 use crate::peers::socket::listen::{ListenEvent, my_id_advice, warn_evicted};

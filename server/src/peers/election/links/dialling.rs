@@ -1,4 +1,7 @@
 //! Connects to other servers, and sends them this server's initial message.
+//!
+//! Only the connection that the server with the higher id has opened is kept. A server with a lower
+//! id sends its initial message, closes the connection, and waits for the other to *connect back*.
 
 use super::remote::Remote;
 use super::{ElectionLinks, Link, Stage};
@@ -26,7 +29,8 @@ impl ElectionLinks {
         }
         let Some(remote) = self.remotes.get_mut(&sid) else { return };
 
-        // Announced addresses are not verified, so they come after the configured ones.
+        // `announced` has the addresses from the server's own initial message. They are not
+        // verified, so they are tried after the configured ones.
         let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();
         let announced: Vec<HostPort> = remote
             .announced
@@ -160,6 +164,9 @@ impl ElectionLinks {
                 // rapidly.
                 return remote.back_off(SECURE_CONNECT_BACK_MS + 2 * round_trip_ms, now_ms);
             }
+            // Do not dial again while the other server is connecting back. It needs time for the
+            // initial message to arrive and for its own TCP handshake, so two round trips are
+            // added.
             remote.backoff_until_ms = now_ms + CONNECT_BACK_MS + 2 * round_trip_ms;
             remote.redial_at_ms = remote.queued.as_ref().map(|_| remote.backoff_until_ms);
         }

@@ -34,6 +34,8 @@ impl ElectionLinks {
         }
     }
 
+    /// Adds a connection whose handshake has succeeded. `dialled` is the server that we have
+    /// connected to, or `None` if the connection was accepted.
     fn on_established(
         &mut self,
         registry: &Registry,

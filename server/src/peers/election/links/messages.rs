@@ -14,9 +14,11 @@ use std::io::{ErrorKind, Read};
 /// as in ZooKeeper.
 const MAX_RECEIVED: usize = 100;
 
-/// Reads of one connection in one turn, so that a busy one does not hold up the others.
+/// The limit on reads from one connection per loop iteration, so that a busy connection does not
+/// delay the others.
 const READS_PER_TURN: usize = 16;
-/// The protocol version, the server id, and the length of the addresses.
+/// The size of the fixed part of an initial message: the protocol version (8 bytes), the server id
+/// (8) and the length of the addresses (4).
 const INITIAL_HEADER_BYTES: usize = 20;
 
 /// When to stop reading a connection.
@@ -131,6 +133,8 @@ impl ElectionLinks {
 
         let consumed = link.input.len() - rest.len();
         link.input.drain(..consumed);
+        // A notification without a version field comes from ZooKeeper 3.4.5 or older, which would
+        // misread heartbeats and RPC frames.
         if is_unversioned {
             link.restrict_to_votes(peer, self.is_compatible_with_3_4);
         }

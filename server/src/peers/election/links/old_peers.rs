@@ -38,7 +38,9 @@ impl ElectionLinks {
 }
 
 impl Link {
-    /// Records that the peer has sent a notification in the format of 3.4.5.
+    /// Records that the peer has sent a notification in the format of 3.4.5. From now on it gets no
+    /// heartbeats or RPC frames. Logs a warning once, unless `is_expected` says that
+    /// `oxkeeper.compatibleWith=3.4` is set.
     pub(super) fn restrict_to_votes(&mut self, peer: Sid, is_expected: bool) {
         if !self.accepts_only_votes && !is_expected {
             warn!(

@@ -8,23 +8,29 @@ use bytes::Bytes;
 use oxkeeper_net::mio::Token;
 use oxkeeper_zab::HostPort;
 
-/// Another server.
+/// The state of the election connection to one other server. Its `_ms` fields are instants on the
+/// monotonic clock.
 #[derive(Default)]
 pub(super) struct Remote {
     /// The newest notification that has not been sent to the server yet.
     pub queued: Option<Notification>,
+    /// The notification that was sent last. It is sent again on a new connection.
     pub last_sent: Option<Notification>,
     /// The one open connection.
     pub link: Option<Token>,
+    /// When to dial the server again; `None` if no attempt is scheduled.
     pub redial_at_ms: Option<u64>,
     /// When a heartbeat or an RPC may cause the next dial.
     pub on_demand_dial_ms: u64,
     /// No connection attempt is made before this time, while waiting for the server to connect back
     /// or after an authentication failure.
     pub backoff_until_ms: u64,
-    /// Consecutive authentication failures: ours, or presumably the other side's if it has not
-    /// connected back.
+    /// The number of consecutive authentication failures, each of which doubles the backoff.
+    /// Waiting for a server to connect back over TLS or SASL also counts until it has done so,
+    /// because its authentication may be what fails.
     refusals: u32,
+    /// When the server was last logged as unreachable; `None` if it has not been since it last
+    /// connected.
     pub warned_at_ms: Option<u64>,
     /// The addresses in its initial message.
     pub announced: Vec<HostPort>,
@@ -63,7 +69,8 @@ impl Remote {
         is_allowed
     }
 
-    /// Schedules the next attempt with exponential backoff.
+    /// Schedules the next attempt with exponential backoff. The pause is `first_ms`, doubled for
+    /// each earlier failure.
     pub(super) fn back_off(&mut self, first_ms: u64, now_ms: u64) {
         let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(MAX_AUTH_BACKOFF_MS);
         self.refusals = self.refusals.saturating_add(1);

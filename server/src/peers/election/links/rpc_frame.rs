@@ -12,7 +12,8 @@ use oxkeeper_zab::Sid;
 
 /// Marks an RPC frame. It is at the offset where a vote has the sender's state.
 const MAGIC: &[u8; 4] = b"oxqa";
-/// The header ends with zeros where a vote has its version and the length of its configuration.
+/// The size of the header: [`MAGIC`], then the kind, id, offset and total as 8 bytes each, then 8
+/// zero bytes. The zeros are where a vote has its version and the length of its configuration.
 const HEADER_BYTES: usize = 44;
 /// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
 const MAX_UNSENT_BYTES: usize = 32 << 10;

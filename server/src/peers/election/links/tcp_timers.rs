@@ -22,7 +22,8 @@ impl TcpTimers {
         self.update(socket, &mut UserTimeout::default());
     }
 
-    /// Limits retransmissions according to the current round trip.
+    /// Sets `TCP_USER_TIMEOUT`, the time after which unacknowledged data breaks the connection, to
+    /// the heartbeat timeout plus a margin that grows with the current round trip.
     ///
     /// TCP doubles its retransmission interval, so a connection recovers only after up to twice the
     /// length of an outage, and never if a firewall has dropped its state. A new connection is
