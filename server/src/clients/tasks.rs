@@ -25,11 +25,7 @@ pub(crate) enum ReactorTask {
     /// Closes the connections of a port that has been removed.
     Disconnect(PortKind),
     /// Sends the answer to a four-letter command, and closes the connection.
-    Respond {
-        connection: ConnectionId,
-        text: Vec<u8>,
-        unsent: UnsentResponse,
-    },
+    Respond { connection: ConnectionId, text: Vec<u8>, unsent: UnsentResponse },
     /// Answers a client after a step of its SASL exchange.
     SaslResult(SaslStep),
     /// Performs a reload step, and reports the work that is still in progress.

@@ -35,7 +35,8 @@ impl<'a> Pacer<'a> {
     pub(super) fn pace(&mut self) -> Pace {
         let zxid = self.dispatcher.tree().last_zxid();
         let now = Instant::now();
-        if std::mem::replace(&mut self.last_zxid, zxid) != zxid {
+        if zxid != self.last_zxid {
+            self.last_zxid = zxid;
             self.busy_until = now + QUIET_PERIOD;
         }
 

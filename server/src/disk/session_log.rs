@@ -94,8 +94,9 @@ pub(crate) fn run(dispatcher: &Dispatcher) {
     let mut has_warned = false;
     while let Some(lines) = disconnects.take().or_else(|| services.session_notes.take()) {
         if let Err(error) = writer.append(&lines, is_open)
-            && !std::mem::replace(&mut has_warned, true)
+            && !has_warned
         {
+            has_warned = true;
             warn!(
                 "Cannot write {}: {error}. Until this is fixed, `oxkeeper history` will not show \
                  the client addresses of new sessions",

@@ -309,7 +309,8 @@ pub(crate) fn preallocate(jobs: Receiver<ZeroAhead>) {
     for job in jobs {
         match job.run() {
             Ok(()) => has_warned = false,
-            Err(error) if !std::mem::replace(&mut has_warned, true) => {
+            Err(error) if !has_warned => {
+                has_warned = true;
                 warn!("Cannot preallocate space for the transaction log: {error}");
             }
             Err(_) => {}

@@ -284,11 +284,11 @@ impl HealthObservations {
     /// earlier configuration had for that member. Remembers the result for the next call.
     fn with_known_hosts(&self, startup_config: &EnsembleConfig, config: &Config) -> Config {
         let mut resolved_config = unpoisoned(self.resolved_config.lock());
-        let now = resolved_config.as_ref().map_or_else(
+        let resolved = resolved_config.as_ref().map_or_else(
             || startup_config.copy.with_known_hosts(config),
             |before| config.with_hosts_from(&[before]),
         );
-        resolved_config.insert(now).clone()
+        resolved_config.insert(resolved).clone()
     }
 
     /// Records that the server starts or stops serving. When it starts, returns how long it was
@@ -299,7 +299,8 @@ impl HealthObservations {
             return None;
         }
 
-        let lasted_ms = now_ms.saturating_sub(std::mem::replace(&mut service.since_ms, now_ms));
+        let lasted_ms = now_ms.saturating_sub(service.since_ms);
+        service.since_ms = now_ms;
         service.is_serving = is_serving;
         is_serving.then_some(lasted_ms)
     }
@@ -323,7 +324,8 @@ impl HealthObservations {
     /// instability, so they are ignored.
     fn leader_found(&self, epoch: i64, cause: ElectionCause, now_ms: u64) {
         let mut service = unpoisoned(self.service.lock());
-        let is_new_epoch = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
+        let previous_epoch = service.epoch.replace(epoch);
+        let is_new_epoch = previous_epoch.is_some_and(|previous| previous != epoch);
         if is_new_epoch && cause != ElectionCause::LeadershipTransfer {
             if service.leader_changes_ms.len() >= MAX_LEADER_CHANGES {
                 service.leader_changes_ms.remove(0);

@@ -53,13 +53,15 @@ impl Outputs {
 
     #[inline]
     pub(super) fn mark_dirty(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.slots[slot as usize].is_dirty, true) {
+        let was_dirty = std::mem::replace(&mut self.slots[slot as usize].is_dirty, true);
+        if !was_dirty {
             self.dirty.push(slot);
         }
     }
 
     pub(super) fn enqueue(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.slots[slot as usize].is_queued, true) {
+        let was_queued = std::mem::replace(&mut self.slots[slot as usize].is_queued, true);
+        if !was_queued {
             self.queue.push_back(slot);
         }
     }

@@ -30,7 +30,8 @@ impl ReadyQueues {
     /// Adds a connection to those that are read in the next turn.
     #[inline]
     pub(super) fn enqueue(&mut self, connection: &mut Connection, slot: u32) {
-        if !std::mem::replace(&mut connection.is_in_ready_queue, true) {
+        if !connection.is_in_ready_queue {
+            connection.is_in_ready_queue = true;
             self.queues[usize::from(connection.is_heavy)].push_back(slot);
         }
     }

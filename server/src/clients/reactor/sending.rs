@@ -179,8 +179,10 @@ impl Reactor {
         };
         if front.flow().pressure() >= Pressure::High
             && (connection.is_blocked || pending >= LONG_OUTPUT_BYTES)
-            && !std::mem::replace(&mut connection.is_kernel_buffer_unlimited, true)
+            && !connection.is_kernel_buffer_unlimited
         {
+            connection.is_kernel_buffer_unlimited = true;
+
             // Memory is scarce, and output in the kernel's buffer does not count against the
             // budget. So lift the limit on that buffer; 0 restores the system's default.
             let _ = oxkeeper_kernel::sockets::limit_unsent(&connection.stream, 0);
@@ -303,7 +305,8 @@ fn add_final_deadline(
     now_ms: u64,
     limit_ms: u64,
 ) {
-    if std::mem::replace(&mut connection.deadline, DeadlineKind::Final) != DeadlineKind::Final {
+    if connection.deadline != DeadlineKind::Final {
+        connection.deadline = DeadlineKind::Final;
         connection.times.last_active_ms = now_ms;
         deadlines.add(now_ms + limit_ms, connection.id(slot));
     }

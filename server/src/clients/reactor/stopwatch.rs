@@ -60,6 +60,8 @@ impl Stopwatch {
         let time = clock_gettime(ClockId::ThreadCPUTime);
         let used_us = time.tv_sec.cast_unsigned() * 1_000_000 + time.tv_nsec.cast_unsigned() / 1000;
         self.marked_us = self.now_us;
-        used_us.saturating_sub(std::mem::replace(&mut self.accounted_us, used_us))
+        let uncounted_us = used_us.saturating_sub(self.accounted_us);
+        self.accounted_us = used_us;
+        uncounted_us
     }
 }

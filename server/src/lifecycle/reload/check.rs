@@ -245,17 +245,18 @@ fn check_state_format(check_input: &Value) -> Result<(), Refusal> {
 }
 
 fn check_immutable_settings(config: &ServerConfig, check_input: &Value) -> Result<(), Refusal> {
-    let now = immutable_settings(config);
-    let mut pairs = handoff::as_array(&check_input["fixed"]).iter().zip(handoff::as_array(&now));
-    let Some((before, now)) = pairs.find(|(before, now)| before != now) else {
+    let new_settings = immutable_settings(config);
+    let mut pairs =
+        handoff::as_array(&check_input["fixed"]).iter().zip(handoff::as_array(&new_settings));
+    let Some((old, new)) = pairs.find(|(old, new)| old != new) else {
         return Ok(());
     };
 
     // Each setting is a `[label, value]` pair.
-    let name = now[0].as_str().unwrap_or_default();
+    let name = new[0].as_str().unwrap_or_default();
     Err(Refusal::Restart(format!(
         "{name} has changed from {} to {}, which requires a restart",
-        before[1], now[1]
+        old[1], new[1]
     )))
 }
 

@@ -28,7 +28,8 @@ impl Oracle {
         let mut first = [0];
         let read = File::open(path).and_then(|mut file| file.read(&mut first));
         let decision = matches!(read, Ok(1)) && first[0] == b'1';
-        if self.decision.replace(decision) == Some(decision) {
+        let previous = self.decision.replace(decision);
+        if previous == Some(decision) {
             return None;
         }
 

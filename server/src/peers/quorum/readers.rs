@@ -146,7 +146,8 @@ impl Readers {
         }
 
         let is_readable = event.is_readable() || reader.is_closed_by_peer;
-        if is_readable && !std::mem::replace(&mut reader.is_readable, true) {
+        if is_readable && !reader.is_readable {
+            reader.is_readable = true;
             self.ready.push_back(id);
         }
         true
