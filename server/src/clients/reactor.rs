@@ -111,7 +111,8 @@ pub(crate) struct Reactor {
     ports: Ports,
     /// False while a reload lets new connections wait in the backlog.
     is_accepting: bool,
-    /// Whether a reload has told the front to start no further requests.
+    /// Whether a reload has told the front to start no deferred requests, such as rate-limited
+    /// ones.
     is_quiesced: bool,
     /// The reactor that gets the next accepted connection.
     next_reactor: usize,

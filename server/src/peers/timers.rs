@@ -182,8 +182,8 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 // --- The peer thread ---
 
-/// The longest sleep of the peer thread in all other cases. It sets how precisely a pause of the
-/// process is measured, and how often the `oraclePath` file is read.
+/// The default limit on one sleep of the peer thread. It sets how precisely a pause of the process
+/// is measured, and how often the `oraclePath` file is read.
 pub(super) const MAX_SLEEP_MS: u64 = 50;
 
 /// The longest sleep of the peer thread on a serving member, which is the interval between

@@ -159,6 +159,7 @@ impl Reactor {
             return true;
         }
 
+        // The connection is waiting for a leader, and its client has given up.
         if connection.is_closed_by_peer && front.is_waiting(slot) {
             return false;
         }

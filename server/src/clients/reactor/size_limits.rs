@@ -66,7 +66,9 @@ impl SizeLimits {
         slot: u32,
         buffered: &[u8],
     ) -> Result<(), i32> {
-        // With equal limits, the framing has checked the length already.
+        // Reading the frame has already checked its length against `max_frame`. If that limit is
+        // higher than `jute.maxbuffer`, only a multi-read may use the difference, and the request
+        // header shows whether this is one.
         if self.max_frame > self.max_buffer
             && let Some((length, request)) = buffered.split_first_chunk()
             && u32::from_be_bytes(*length) as usize > self.max_buffer

@@ -29,9 +29,9 @@ impl TransactionWriter {
         // inside the step would exit the process and lose the in-memory data, which an operator can
         // still save.
         dispatcher.services.data.check_present()?;
-        // Replacing the tree, and any step while a snapshot from the leader is staged but not yet
-        // adopted, can change several files and cannot be repeated once it has begun. Check the
-        // permissions first, while it is still possible to wait for a fix.
+        // A step can change several files if it replaces the tree, or if the ledger is staging (it
+        // holds a leader's history that is not complete yet). Such a step cannot be repeated once
+        // it has begun. Check the permissions first, while it is still possible to wait for a fix.
         if replaces_tree || self.ledger.is_staging() {
             unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
         }

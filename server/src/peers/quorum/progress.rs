@@ -73,6 +73,8 @@ impl CatchUpReports {
         match packet.kind {
             PacketKind::PROGRESS if is_outgoing(link) => {
                 self.transfer = Some(Progress::to_leader(links, link));
+                // The zxid of this packet is not a transaction id. Leaders from Oxkeeper 0.4.0 on
+                // set it to `REPORT_WHILE_SERVING` to allow reports after the catch-up too.
                 self.receipt =
                     self.transfer.clone().filter(|_| packet.zxid == REPORT_WHILE_SERVING);
             }
