@@ -18,8 +18,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Transactions get their time from a clock that is read less often than that of the notes. A
-/// connection that is noted this much after a transaction may still have made it.
+/// The tolerance when the time of a note is compared with that of a transaction. Transactions get
+/// their time from a clock that is read less often, so their time can lag. A connection whose note
+/// is up to this much later than a transaction may therefore still have sent it.
 pub(crate) const CLOCK_TOLERANCE_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
 const MAX_CACHED: usize = 20_000;
@@ -31,9 +32,11 @@ const NO_HORIZON: Zxid = Zxid(i64::MAX);
 pub struct LoggedConnection {
     /// Milliseconds since 1970, by the clock of its server.
     pub begin_ms: i64,
-    /// Its client, with the identities that it had by then; `None` if the connection had ended.
+    /// The connection's client, with the identities that it had at the time of the transaction.
+    /// `None` if the connection was already closed at that time.
     pub client: Option<Arc<Client>>,
-    /// The zxid of its last reply, if it has ended by now and its server has recorded that.
+    /// The zxid in the last reply on the connection. `None` unless the server has recorded it
+    /// together with the disconnect.
     pub last_zxid: Option<Zxid>,
 }
 
@@ -60,12 +63,14 @@ struct SessionCache {
 pub(crate) struct SessionClients {
     /// Its connections in the order in which they began.
     connections: Vec<Connection>,
-    /// The operator who has ended it.
+    /// The name of the operator who has ended the session, if one has.
     pub ended_by: Option<String>,
 }
 
 struct Connection {
+    /// The time of the connect, in milliseconds since 1970.
     begin_ms: i64,
+    /// The time of the disconnect, in milliseconds since 1970; `None` if none was noted.
     end_ms: Option<i64>,
     /// See [`LoggedConnection::last_zxid`].
     last_zxid: Option<Zxid>,
@@ -86,7 +91,7 @@ impl Connection {
 }
 
 impl History<'_> {
-    /// Reads the notes when they are first needed.
+    /// Returns the session logs of all servers in the search. The first call reads the files.
     pub(crate) fn clients(&self) -> &Clients {
         self.clients.get_or_init(|| {
             let source = &self.source;
@@ -129,8 +134,8 @@ impl History<'_> {
         self.clients().for_session(session).connection_at(at)
     }
 
-    /// Returns the directories whose notes a search has failed to read, each with the reason. The
-    /// search shows everything else.
+    /// Returns one message for each directory whose session log could not be read. Such a failure
+    /// does not fail the search, whose events then only lack the clients from that directory.
     pub fn session_log_errors(&self) -> &[String] {
         self.clients.get().map_or(&[], |clients| &clients.read_errors)
     }
@@ -141,6 +146,7 @@ impl Clients {
         self.index.notes(session)
     }
 
+    /// Returns the decoded notes of a session, from the cache if possible.
     pub(crate) fn for_session(&self, session: SessionId) -> Rc<SessionClients> {
         let SessionCache { sessions, count } = &mut *self.cache.borrow_mut();
         if let Some(known) = sessions.get(&session) {
@@ -170,6 +176,8 @@ impl SessionClients {
                 SessionActivity::Connected(client) => known.connect(time_ms, horizon, client),
                 SessionActivity::Identified(client) => {
                     let address = client.address;
+                    // The note of the connect is missing, so let the connection begin with this
+                    // note.
                     if known.open_connection(address).is_none() {
                         known.connect(time_ms, horizon, Client { address, identities: Vec::new() });
                     }
@@ -206,6 +214,7 @@ impl SessionClients {
         });
     }
 
+    /// Returns the latest connection from `address` for which no disconnect was noted.
     fn open_connection(&mut self, address: SocketAddr) -> Option<&mut Connection> {
         let mut open = self.connections.iter_mut().rev().filter(|it| it.end_ms.is_none());
         open.find(|connection| connection.first_client().address == address)
@@ -230,7 +239,8 @@ impl SessionClients {
         let is_open = (connection.end_ms)
             .map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms.saturating_add(1));
 
-        // An identity of the same millisecond may have been added after the transaction.
+        // Take the client's last state from strictly before the transaction. An authentication in
+        // the same millisecond may have happened after the transaction.
         let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
         let (_, client) = authenticated.unwrap_or(&connection.clients[0]);
         Some(LoggedConnection {

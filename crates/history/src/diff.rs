@@ -7,10 +7,11 @@ const CONTEXT_LINES: usize = 3;
 /// The time limit of the diff algorithm. After it, the result is still correct, but may not be the
 /// shortest diff.
 const MAX_SEARCH: Duration = Duration::from_millis(50);
-/// Beyond this number of lines the tables of the search would be far larger than the values.
+/// The most lines of a value that are compared one by one. With more, the diff algorithm would need
+/// far more memory than the values themselves.
 const MAX_LINES: usize = 50_000;
 
-/// A part of a difference. Its text has its line end, if the value has one there.
+/// One line of a diff. The text includes the newline, if the value has one there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line<'a> {
     /// A line that both values have.

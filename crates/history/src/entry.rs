@@ -48,7 +48,7 @@ pub struct Event {
     pub is_in_multi: bool,
     /// The length of the new data, if the event sets data.
     pub size: Option<usize>,
-    /// The znode just before; `None` for a create, or if nothing is known of it.
+    /// The znode just before the event; `None` for a create, or if its old value is unknown.
     pub before: Option<Value>,
     /// The znode just after; `None` for a delete.
     pub after: Option<Value>,
@@ -123,7 +123,8 @@ pub enum Kind {
 pub enum CloseReason {
     /// Its client has closed it.
     Closed,
-    /// A resumed connection has closed it: that of its client, or that of `endsession`.
+    /// A client has closed the session on a connection that had resumed it. That may be the
+    /// session's own client, or the `endsession` command.
     ClosedAfterResume,
     /// Its client was silent for the timeout.
     Expired,
@@ -168,7 +169,7 @@ impl Data {
         bytes.map_or(Self::Null, |bytes| Self::Bytes(bytes.into()))
     }
 
-    /// Returns the bytes if they are known. Null has none.
+    /// Returns the bytes, or `None` if they are unknown. Null data gives an empty slice.
     pub fn bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Unknown => None,
@@ -179,7 +180,8 @@ impl Data {
 }
 
 impl Value {
-    /// Estimates the memory that it holds, as if nothing were shared.
+    /// Estimates the memory of the data and the ACL. Parts that are shared with other values are
+    /// counted in full.
     pub(crate) fn memory_bytes(&self) -> usize {
         let entries = self.acl.iter().flat_map(|acl| acl.iter());
         let acl_bytes: usize =

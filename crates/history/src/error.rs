@@ -22,7 +22,8 @@ pub enum Error {
         "The requested point is before the history in these files. Try another server or a backup"
     )]
     BeforeHistory,
-    /// A clock has stepped back, so that the time stands for both of these zxids.
+    /// A leader's clock was set back, so the requested time occurred twice: once after the first
+    /// zxid, and again after the second.
     #[error(
         "The requested time is ambiguous: a leader's clock was set back, so it occurred both after \
          zxid {0} and after zxid {1}. Specify one of these zxids"
@@ -57,7 +58,7 @@ pub enum Error {
     /// A snapshot lacks the ACL of this znode.
     #[error("The ACL of {0} is missing from the snapshot. Try another server or a backup")]
     UnknownAcl(String),
-    /// [`Budget::proceed`](crate::Budget::proceed) has ended the work.
+    /// [`Budget::proceed`](crate::Budget::proceed) has returned false, which aborts the search.
     #[error("The history search timed out")]
     Stopped,
     /// The znodes need more than [`Budget::memory_bytes`](crate::Budget::memory_bytes).

@@ -33,7 +33,7 @@ pub enum Point {
 pub struct Export {
     /// The last transaction that it contains.
     pub zxid: Zxid,
-    /// Its time, if it was read from a log.
+    /// The time of that transaction in milliseconds since 1970, if it was read from a log.
     pub time_ms: Option<i64>,
     /// The znodes by their paths, so parents come before their children. All have data and ACL.
     pub nodes: BTreeMap<String, Node>,
@@ -92,7 +92,8 @@ impl History<'_> {
         let mut last: Option<Zxid> = None;
         // The gap after `last`, if there is no transaction between them.
         let mut gap: Option<Gap> = None;
-        // The latest time of the transactions after `last`.
+        // The highest timestamp of the transactions after `last`, all of which are later than
+        // `time_ms`.
         let mut latest_ms: Option<i64> = None;
         // An earlier match, after which the clock had advanced and was then set back.
         let mut ambiguous_zxid = None;
@@ -105,6 +106,8 @@ impl History<'_> {
                     latest_ms = latest_ms.max(Some(at.time_ms));
                 }
                 Step::Record(at, _) => {
+                    // This transaction is not later than `time_ms`. If one before it was later, by
+                    // more than the jitter, the clock was set back in between.
                     if latest_ms.take().is_some_and(|ms| ms.saturating_sub(at.time_ms) > JITTER_MS)
                     {
                         ambiguous_zxid = ambiguous_zxid.or(last);

@@ -18,14 +18,16 @@ use std::path::{Path, PathBuf};
 /// [`Budget::proceed`] is asked after this many bytes.
 const BUDGET_CHECK_BYTES: usize = 1 << 20;
 
-/// Where a history is.
+/// The directories from which a history is read.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// The directory with the snapshots.
     pub snapshots: PathBuf,
     /// The directory with the logs.
     pub logs: PathBuf,
-    /// The label of a history that was set aside there, to be read in place of the current one.
+    /// Selects old files instead of the current ones. When a restore or a leader's snapshot
+    /// replaces the data, the old files are *set aside*: renamed to
+    /// `oxkeeper.aside.<name>.<label>`. This is that label.
     pub aside: Option<String>,
     /// Further directories with session logs, such as those of other members.
     pub notes: Vec<PathBuf>,
@@ -41,10 +43,11 @@ impl Source {
 /// The bounds of all work on a [`History`].
 #[derive(Clone, Copy)]
 pub struct Budget<'a> {
-    /// The memory for znodes and for the entries of a page. Buffers take up to 12 MiB beside it,
-    /// and the session log of each server up to 22 MiB.
+    /// The memory limit for znodes and for the entries of a page. It does not cover read buffers
+    /// (up to 12 MiB) and session logs (up to 22 MiB per server).
     pub memory_bytes: usize,
-    /// Asked after each MiB that was read. It may sleep, and ends the work by returning false.
+    /// Called after each MiB that was read. It may sleep to throttle the search, and returns false
+    /// to abort it.
     pub proceed: &'a dyn Fn() -> bool,
 }
 
@@ -71,11 +74,13 @@ pub struct History<'a> {
     unreported_bytes: Cell<usize>,
 }
 
+/// A transaction log file, with the zxid in its name.
 pub(crate) struct Log {
     pub zxid: Zxid,
     pub name: String,
 }
 
+/// A snapshot file, with the zxid in its name.
 pub(crate) struct Snapshot {
     pub zxid: Zxid,
     pub name: String,
@@ -99,7 +104,9 @@ impl<'a> History<'a> {
             let mut found = Vec::new();
             for entry in entries {
                 let (name, label) = split_label(&entry.name);
-                // A log that a repair has given up is no history of its own.
+                // Collect the labels of the histories that were set aside. The marker that a repair
+                // leaves for a lost log has a name of the same form, but belongs to no such
+                // history.
                 if names::is_standard_log_name(name) && Gap::parse(&entry.name).is_none() {
                     aside.extend(label.map(str::to_owned));
                 }
@@ -182,7 +189,8 @@ impl<'a> History<'a> {
         !self.logs.is_empty()
     }
 
-    /// Returns the range of the log that would have a zxid. The ranges of all logs cover all zxids.
+    /// Returns the zxid range of the log file in which `zxid` would be. The first log's range
+    /// begins at 0 and the last one's has no end, so every zxid is in some range.
     pub fn log_range(&self, zxid: Zxid) -> RangeInclusive<Zxid> {
         let next = self.logs.partition_point(|log| log.zxid <= zxid).max(1);
         let first = if next > 1 { self.logs[next - 1].zxid } else { Zxid::ZERO };
@@ -205,14 +213,17 @@ impl<'a> History<'a> {
     /// before a quorum has it, and a new leader may truncate it again.
     pub fn is_committed(&self, zxid: Zxid) -> bool {
         let recorded = self.record.as_ref().and_then(|record| record.last_committed);
-        // Only a standalone server has epoch 0.
+        // A transaction is committed if a standalone server wrote it (only that has epoch 0), if a
+        // file of a later epoch exists, if `oxkeeper.epochs` says so, or if the newest snapshot
+        // covers it.
         zxid.epoch() == 0
             || zxid.epoch() < self.max_file_zxid().epoch()
             || recorded.is_some_and(|committed| zxid <= committed.zxid)
             || self.snapshots.last().is_some_and(|snapshot| zxid <= snapshot.zxid)
     }
 
-    /// Returns the zxid after which the logs should have everything.
+    /// Returns the zxid at which the history in these files begins: that of the oldest snapshot, or
+    /// the one before the oldest log if that is lower.
     pub(crate) fn base_zxid(&self) -> Zxid {
         let log_zxid = self.logs.first().map(|log| Zxid(log.zxid.0 - 1));
         let snapshot_zxid = self.snapshots.first().map(|snapshot| snapshot.zxid);
@@ -228,7 +239,8 @@ impl<'a> History<'a> {
         if is_due && !(self.budget.proceed)() { Err(Error::Stopped) } else { Ok(()) }
     }
 
-    /// Counts the opening of a file, so that many small ones are bounded, too.
+    /// Counts the opening of a file like reading a quarter of [`BUDGET_CHECK_BYTES`], so that a
+    /// search through many small files also calls [`Budget::proceed`].
     pub(crate) fn charge_file_open(&self) -> Result<(), Error> {
         self.charge_bytes(BUDGET_CHECK_BYTES / 4)
     }

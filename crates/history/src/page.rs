@@ -15,8 +15,8 @@ const ENTRY_BYTES: usize = 300;
 /// The newest entries that a query finds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Events and gaps, newest first. A transaction is on one page. Of one that is too large for a
-    /// page only the last events are listed.
+    /// Events and gaps, newest first. The events of one transaction are never split across pages.
+    /// If they do not fit on one page, only the last ones are listed.
     pub entries: Vec<Entry>,
     /// [`Query::until`] for the next page; `None` if the search has reached the beginning.
     pub older: Option<Zxid>,
@@ -25,14 +25,16 @@ pub struct Page {
 /// The newest entries of one log that fit into a page, oldest first.
 struct Newest {
     entries: VecDeque<Entry>,
+    /// The estimated memory of `entries`.
     bytes: usize,
     /// The zxid of the newest entry that was dropped for lack of room.
     dropped: Option<Zxid>,
 }
 
 impl History<'_> {
-    /// Returns up to `max_entries` entries. The logs are searched one by one from the newest on, so
-    /// that a budget that ends the search leaves the newest entries and the place to continue from.
+    /// Returns the newest entries that match `query`, at most `max_entries`. The logs are searched
+    /// one by one, newest first. If the budget runs out in an older log, the page still has the
+    /// newest entries, and [`Page::older`] says where to continue.
     ///
     /// # Errors
     /// A log cannot be read, or the budget does not suffice for the newest log of the range.
@@ -40,7 +42,8 @@ impl History<'_> {
         let mut page = Page::default();
         let mut until =
             if let Some(Bound::Zxid(until)) = query.until { until } else { END_OF_HISTORY };
-        // The other half of the budget is for the two subtrees of a search.
+        // The entries get half of the memory budget. The other half is for the two subtrees that a
+        // search may hold at a time.
         let mut free_bytes = self.budget.memory_bytes / 2;
         let log_count = self.logs.partition_point(|log| log.zxid <= until).max(1);
 
@@ -124,7 +127,8 @@ impl History<'_> {
     }
 }
 
-/// Returns the lowest [`Query::until`] with which an entry is found.
+/// Returns the zxid by which an entry is assigned to a page: the lowest [`Query::until`] that still
+/// includes the entry. For a gap, that is the zxid after the last one before the gap.
 fn zxid_of(entry: &Entry) -> Zxid {
     match entry {
         Entry::Event(event) => event.zxid,

@@ -8,13 +8,14 @@ use oxkeeper_proto::{SessionId, Zxid};
 pub struct Query {
     /// The znodes.
     pub scope: Scope,
-    /// Only what this session has done. Its opening, refused writes and end are events, too.
+    /// Restricts the search to the transactions of this session. Its creation, its failed writes
+    /// and its close are then reported as events too.
     pub session: Option<SessionId>,
     /// The first moment, inclusive.
     pub since: Option<Bound>,
     /// The last moment, inclusive.
     pub until: Option<Bound>,
-    /// What events say of values.
+    /// How much of the znodes' data and ACLs the events include.
     pub detail: Detail,
     /// Whether to read the session logs, which name the clients and operators behind events.
     pub with_clients: bool,
@@ -25,11 +26,12 @@ pub struct Query {
 pub enum Bound {
     /// A transaction, which need not exist.
     Zxid(Zxid),
-    /// Milliseconds since 1970. Each transaction is judged by its own time, since clocks step back.
+    /// A time in milliseconds since 1970. Each transaction's own timestamp is compared with it,
+    /// because a clock can be set back, so timestamps need not grow with the zxids.
     Time(i64),
 }
 
-/// What events say of values.
+/// How much of the znodes' data and ACLs the events of a search include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// Only the length of new data, and the ACL of a setACL.
@@ -70,12 +72,14 @@ impl Scope {
     #[inline]
     pub(crate) fn contains(&self, path: &[u8]) -> bool {
         match path.strip_prefix(self.root.as_bytes()) {
+            // The path is not below `root`, but may be one of its ancestors.
             None => {
                 self.has_ancestors
                     && !path.is_empty()
                     && matches!(self.root.as_bytes().strip_prefix(path), Some([b'/', ..]))
             }
             Some([]) => true,
+            // A descendant continues with a slash, unless `root` is `/` itself.
             Some([next, ..]) => self.has_descendants && (*next == b'/' || self.root.len() == 1),
         }
     }

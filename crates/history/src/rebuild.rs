@@ -16,7 +16,7 @@ pub(crate) struct RebuiltSubtree<'s> {
     pub subtree: Subtree<'s>,
     /// The last transaction that was read, or the zxid of the snapshot.
     pub zxid: Zxid,
-    /// Its time, if a log has it.
+    /// The time of that transaction in milliseconds since 1970, if it was read from a log.
     pub time_ms: Option<i64>,
     /// The transaction that follows, if it was read.
     pub next: Option<Zxid>,
@@ -38,6 +38,8 @@ impl History<'_> {
         for file in self.snapshots.iter().rev().filter(|file| snapshots.contains(&file.zxid)) {
             let mut subtree = template.empty_like();
             let coverage = match file.coverage.get() {
+                // An earlier read has shown that this snapshot is too new or unreadable. Do not
+                // read it again.
                 Some(Ok(coverage)) if coverage.exact_from > target => Ok(*coverage),
                 Some(Err(reason)) => Err(reason.clone()),
                 _ => self.read_snapshot(file, &mut subtree)?,
@@ -74,10 +76,13 @@ impl History<'_> {
         Err(Error::NoSnapshot { oldest: self.snapshots.first().map(|file| file.zxid), reasons })
     }
 
+    /// Applies the logged transactions after `rebuilt.zxid`, up to and including `through`.
     fn replay(&self, rebuilt: &mut RebuiltSubtree<'_>, through: Zxid) -> Result<(), Error> {
         self.walk(rebuilt.zxid, |step| match step {
             Step::Gap(_) if rebuilt.zxid == through => Ok(ControlFlow::Break(())),
-            // A backup may have a snapshot, but not yet the logs that make it usable.
+            // The newest state was requested, and a snapshot lies beyond the end of the logs. That
+            // is not an error: a backup may have a snapshot, but not yet the logs that make it
+            // usable.
             Step::Gap(Gap { before: None, cause: Cause::Missing, .. })
                 if through == END_OF_HISTORY =>
             {

@@ -1,7 +1,8 @@
 //! Lists the events of znodes or of a session, oldest first.
 //!
-//! A transaction has the new value only. The search remembers what it has seen, and reads a
-//! snapshot only when it must show a znode that is older than that.
+//! A transaction contains only the new value of a znode. To report old values, the search keeps the
+//! values that it has seen in earlier transactions. It reads a snapshot only when it must report an
+//! old value that it has not seen.
 //!
 //! A *note* is an entry of a server's session log. The *scope* is the set of znodes that the query
 //! selects.
@@ -26,10 +27,12 @@ pub struct SearchSummary {
     pub last: Option<TxnPosition>,
     /// Whether any transaction that it has read is in the range of the query.
     pub has_txn_in_range: bool,
-    /// Whether it has met the session of the query, in its range or not.
+    /// Whether a transaction or note of the query's session was found, even outside the range of
+    /// the query.
     pub has_session: bool,
 }
 
+/// The state of one call of [`History::search`].
 struct Search<'a, V> {
     history: &'a History<'a>,
     query: &'a Query,
@@ -40,8 +43,8 @@ struct Search<'a, V> {
     /// The last zxid so far that may have changed the scope. A rebuild need not read the logs
     /// further.
     last_change: Zxid,
-    /// The lowest zxid of a usable snapshot. A gap lies between older snapshots and the current
-    /// position.
+    /// The lowest zxid of a snapshot from which old values can be rebuilt. Older snapshots are of
+    /// no use, because the logs have a gap between them and the current transaction.
     oldest_snapshot: Zxid,
     /// The notes on the session that are not reported yet.
     notes: VecDeque<SessionLogEntry>,
@@ -107,6 +110,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     #[inline]
     fn record(&mut self, at: TxnPosition, payload: &[u8]) -> Flow {
         if matches!(self.query.until, Some(Bound::Zxid(until)) if at.zxid > until) {
+            // The search ends here. Keep only the earlier notes, which `search` reports after the
+            // walk.
             self.notes.retain(|note| note.time_ms < at.time_ms);
             return Ok(ControlFlow::Break(()));
         }
@@ -135,6 +140,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                     )
                 });
             }
+            // Report the earlier notes first, except that `createSession` comes before all notes.
             if !matches!(logged.txn, Txn::CreateSession(_)) {
                 self.report_notes(at.zxid, at.time_ms);
             }
@@ -210,6 +216,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         Ok(())
     }
 
+    /// Handles a gap in the logs. The missing transactions may have changed any znode, so all
+    /// remembered values are discarded.
     fn gap(&mut self, gap: Gap) -> ControlFlow<()> {
         self.subtree = self.subtree.empty_like();
         self.oldest_snapshot = Zxid(gap.after.0.saturating_add(1));

@@ -11,7 +11,8 @@ use oxkeeper_store::snapshot::SnapshotReader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Read as _};
 
-/// A longer path or name in an ACL is taken for corruption, before it costs memory.
+/// The longest znode path, ACL scheme or ACL id that is accepted. A greater length counts as
+/// corruption, so that a corrupt length field cannot cause a huge allocation.
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
@@ -33,7 +34,7 @@ pub(crate) struct Coverage {
     pub last_change: Zxid,
 }
 
-/// What ends the reading of a snapshot.
+/// Why a snapshot could not be read to its end.
 enum Failure {
     /// This snapshot is of no use, but another one may be.
     File(io::Error),
@@ -121,6 +122,8 @@ impl History<'_> {
         let mut paths_by_acl: BTreeMap<i64, Vec<String>> = BTreeMap::new();
         let mut coverage = Coverage { exact_from: file.zxid, last_change: Zxid::ZERO };
 
+        // Adds a zxid that appears in the snapshot to `coverage`. No transaction has counter 0, so
+        // such a zxid is not a change.
         let mut observe = |zxid: Zxid| {
             coverage.exact_from = coverage.exact_from.max(zxid);
             if zxid <= file.zxid && zxid.counter() != 0 {
@@ -190,7 +193,8 @@ impl History<'_> {
         Ok(coverage)
     }
 
-    /// Gives znodes their ACLs. A fuzzy snapshot may lack one that the log sets later.
+    /// Reads the snapshot's ACL table, and gives the znodes in `paths_by_acl` their ACLs. The table
+    /// of a fuzzy snapshot may lack an id. Such a znode's ACL stays unknown until the log sets it.
     fn read_acls(
         &self,
         file: &Snapshot,
@@ -217,13 +221,14 @@ fn is_like_ttl(owner: i64) -> bool {
     matches!(owner as u64 >> 40, 0xff_0000 | 0x80_0000)
 }
 
-/// The fields of a snapshot, read against the budget.
+/// Decodes the fields of a snapshot's body, and counts the bytes against the budget.
 struct Body<'a> {
     history: &'a History<'a>,
     reader: SnapshotReader,
 }
 
 impl Body<'_> {
+    /// Reads the session table, and passes each session id to `visit`.
     fn sessions(&mut self, mut visit: impl FnMut(i64)) -> Result<(), Failure> {
         for _ in 0..self.length()?.unwrap_or(0) {
             visit(i64::from_be_bytes(self.array()?));
@@ -233,6 +238,7 @@ impl Body<'_> {
         Ok(())
     }
 
+    /// Reads the ACL table, and passes each ACL whose id `is_wanted` accepts to `visit`.
     fn acls(
         &mut self,
         is_wanted: impl Fn(i64) -> bool,
@@ -282,6 +288,7 @@ impl Body<'_> {
         }
     }
 
+    /// Reads a jute string into `buffer`, without decoding it. Null is read as empty.
     fn text<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Failure> {
         match self.length()?.unwrap_or(0) {
             length @ ..=MAX_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,

@@ -25,7 +25,8 @@ pub struct Node {
     pub value: Value,
     /// Its kind.
     pub kind: Kind,
-    /// The number of children that it has ever had, which its next sequential child gets.
+    /// The number of children that were ever created under it. Its next sequential child gets this
+    /// number as its suffix.
     pub next_sequence: i32,
 }
 
@@ -34,8 +35,9 @@ pub struct Node {
 pub(crate) enum Retention {
     /// All, with their values.
     All,
-    /// The ephemeral ones, or those of one session, without values. Releases before 3.6 do not list
-    /// them in the transaction that ends a session.
+    /// Only the ephemeral znodes, without values; with a session id, only those of that session.
+    /// They are needed to report what a session's close deletes, because ZooKeeper before 3.6 does
+    /// not list the paths in `closeSession`.
     Ephemerals(Option<SessionId>),
 }
 
@@ -43,6 +45,7 @@ pub(crate) enum Retention {
 pub(crate) struct Change<'a> {
     pub action: Action,
     pub path: &'a str,
+    /// The length of the new data, if the change sets data.
     pub size: Option<usize>,
     pub before: Option<Value>,
     pub after: Option<Value>,
@@ -53,9 +56,11 @@ pub(crate) struct Change<'a> {
 pub(crate) struct Subtree<'a> {
     pub scope: &'a Scope,
     pub keep: Retention,
-    /// Whether it comes from a snapshot, so that a znode that it lacks did not exist.
+    /// Whether the subtree was loaded from a snapshot. Only then does a znode's absence from
+    /// `nodes` mean that it did not exist.
     pub is_complete: bool,
-    /// Whether changes have the data of their transactions even if no values are held.
+    /// Whether each reported [`Change`] includes the new data from its transaction. This is
+    /// possible even if `nodes` holds no values.
     pub reports_values: bool,
     /// The last transaction that has created a znode that existed, or changed one that did not.
     pub inconsistent_zxid: Option<Zxid>,
@@ -99,6 +104,7 @@ impl<'a> Subtree<'a> {
         Self { reports_values: self.reports_values, ..blank }
     }
 
+    /// Returns whether znodes of this kind are kept in `nodes`.
     pub(crate) fn retains(&self, kind: Kind) -> bool {
         match (self.keep, kind) {
             (Retention::All, _) => true,
@@ -181,7 +187,8 @@ impl<'a> Subtree<'a> {
         LoggedTxn::read(payload).map(Some).map_err(|error| undecodable(error.to_string()))
     }
 
-    /// Returns whether a complete subtree would tell more of a transaction than this one.
+    /// Returns whether reporting `txn` needs state that only a snapshot can supply: the old value
+    /// of a znode that it changes, or the ephemeral znodes that it deletes without listing them.
     pub(crate) fn needs_snapshot_for(&self, txn: &Txn<'_>) -> bool {
         let is_unknown = |path: &Option<Cow<'_, str>>| {
             let is_whole =
@@ -280,6 +287,8 @@ impl<'a> Subtree<'a> {
                     self.delete(zxid, text(path), action.clone(), report);
                 }
 
+                // Older releases list no paths, so also delete the session's known ephemeral
+                // znodes.
                 let owned = self.ephemerals.range((session, String::new())..);
                 let owned = owned.take_while(|(owner, _)| *owner == session);
                 for path in owned.map(|(_, path)| path.clone()).collect::<Vec<_>>() {
@@ -336,6 +345,7 @@ impl<'a> Subtree<'a> {
         });
     }
 
+    /// Applies a setData, reconfig or setACL. The closure `set` changes the znode's value.
     fn set(
         &mut self,
         zxid: Zxid,
@@ -355,6 +365,7 @@ impl<'a> Subtree<'a> {
             return report(Change { action, path, size, before: Some(before), after: Some(after) });
         }
 
+        // The old value is not held, so only the part that this transaction sets is known.
         let mut value = Value::default();
         set(&mut value);
         if self.is_complete {
@@ -378,7 +389,8 @@ impl<'a> Subtree<'a> {
         }
 
         let removed = self.remove_with_descendants(path);
-        // Java may list an ephemeral znode of a session that a client has just deleted.
+        // A missing znode is an inconsistency, except in a `closeSession`: ZooKeeper may list an
+        // ephemeral znode there that a client has just deleted.
         if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {
             self.inconsistent_zxid = Some(zxid);
         }
@@ -414,8 +426,9 @@ pub(crate) fn write_error(txn: &Txn<'_>) -> Option<ErrorCode> {
     codes().find(|code| *code != ErrorCode::OK).or_else(|| codes().next())
 }
 
-/// Returns why a session has ended, as far as its last transaction tells. A request of a client has
-/// a cxid, and an expiry is no request. Members assign negative cxids on a resumed connection.
+/// Derives from the cxid of a `closeSession` why the session has ended. An expiry is not a client
+/// request, and has cxid 0. A client's request has a positive cxid, except on a resumed connection,
+/// where ensemble members assign negative ones.
 pub(crate) fn session_end_reason(header: &TxnHeader) -> CloseReason {
     match header.cxid {
         0 => CloseReason::Expired,
@@ -424,6 +437,7 @@ pub(crate) fn session_end_reason(header: &TxnHeader) -> CloseReason {
     }
 }
 
+/// Converts a logged ACL. The open ACL is shared instead of copied.
 fn acl_of(records: &[Acl<'_>]) -> oxkeeper_proto::AclList {
     let open = acl::open();
     if acl::is_same(&open, records) { open } else { acl::from_records(records) }

@@ -36,9 +36,11 @@ struct Walk<'a, V> {
     last_ms: Option<i64>,
     /// The latest time of all records so far.
     latest_ms: Option<i64>,
-    /// What has gone wrong with the files since the last record.
+    /// A purged or corrupt log that was met since the last record. It is reported as the cause of a
+    /// gap if the next record's zxid does not directly follow `last`.
     pending_gap_cause: Option<Cause>,
-    /// The result of the last record.
+    /// The result of handling the last record. It is stored here because the callback of
+    /// `scan_while` can only return a `bool`.
     flow: Flow,
 }
 
@@ -113,8 +115,9 @@ impl History<'_> {
     /// any zxid, so the zxids in the logs do not show that the end of an epoch is missing.
     fn has_snapshot_between(&self, last: Zxid, next: Zxid) -> Result<bool, Error> {
         for snapshot in self.snapshots.iter().filter(|file| last < file.zxid && file.zxid < next) {
-            // No transaction has the counter 0. A snapshot with that name is the state with which
-            // an epoch began, and only its znodes tell how far the epoch before had come.
+            // A snapshot's name proves that the transaction with that zxid existed, unless the
+            // counter is 0. ZooKeeper gives such a name to the state at the start of an epoch. Then
+            // only the zxids in its znodes show how far the previous epoch got.
             if snapshot.zxid.counter() != 0
                 || self.coverage_of(snapshot)?.is_some_and(|coverage| coverage.last_change > last)
             {
@@ -124,8 +127,10 @@ impl History<'_> {
         Ok(false)
     }
 
-    /// Returns whether the server has recorded an epoch between a zxid and the first transaction of
-    /// another epoch. The record counts only if it has that very transaction.
+    /// Returns whether `oxkeeper.epochs` lists an epoch that began between `last` and `next`, the
+    /// first transaction of a later epoch. That whole epoch is then missing from the logs. The file
+    /// may describe another history, so it is trusted only if its mark (header hash) for the start
+    /// of `next`'s epoch matches `next`.
     fn has_epoch_between(&self, last: Zxid, next: &Record<'_>) -> bool {
         let Some(record) = &self.record else { return false };
         let is_of_these_logs = matches!(record.epoch_starts.start_of_epoch(next.zxid.epoch()),
@@ -140,7 +145,7 @@ impl History<'_> {
 }
 
 impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
-    /// Returns whether the walk continues.
+    /// Reports the records of one log. Returns false if the walk must stop; `flow` has the reason.
     fn read_log(&mut self, log: &Log) -> io::Result<bool> {
         let history = self.history;
         let open = || LogFile::open_as(&history.disk, &history.source.logs, &log.name, log.zxid);
@@ -214,6 +219,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
         Ok(is_missing.then_some(Cause::Missing))
     }
 
+    /// Reports a gap after the last record, if the last log was purged or corrupt, or if a snapshot
+    /// proves that there were later transactions.
     fn finish(mut self) -> Result<(), Error> {
         let cause = match self.pending_gap_cause.take() {
             Some(cause) => cause,
@@ -234,7 +241,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
     }
 }
 
-/// Returns what hides records at the end of a scan. An interrupted last write hides none.
+/// Describes the corruption at which a scan has stopped, if it may hide later records. Returns
+/// `None` for a clean end and for an interrupted last write.
 fn corruption(scan: &Scan) -> Option<String> {
     match &scan.end {
         LogEnd::Corrupt(reason) => Some(reason.clone()),
