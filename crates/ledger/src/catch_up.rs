@@ -30,11 +30,12 @@ const PIECE_BYTES: usize = 64 << 10;
 /// buffer everything after DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
-/// Replaces a lower limit for a learner whose clients a snapshot would disconnect
-/// ([`SyncJob::wants_diff`]). It covers a pause of some seconds at the speed of a disk.
+/// The minimum log limit for a learner that would have to disconnect its clients to load a snapshot
+/// ([`SyncJob::wants_diff`]). This is about what a disk can log while the learner pauses for some
+/// seconds.
 const MAX_WANTED_LOG_BYTES: u64 = 256 << 20;
-/// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
-/// from the last indexed record.
+/// By how much [`Store::log_bytes_from`] may overestimate. It also counts the preallocated zeros
+/// after the last record, and starts at an indexed record before the requested one.
 const ESTIMATE_ERROR_BYTES: u64 = 16 << 20;
 
 /// The reason why a catch-up has failed.
@@ -64,23 +65,24 @@ impl From<io::Error> for SyncError {
     }
 }
 
-/// Begins a snapshot of the running tree that reaches this zxid. Fails while the tree may hold
-/// transactions that are not committed.
+/// A callback that begins a snapshot of the running tree, which must include the given zxid. It
+/// fails while the tree may hold transactions that are not committed.
 pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<SnapshotStream>;
 
 /// The limits and resources of a catch-up.
 #[derive(Default)]
 pub struct SyncResources<'a> {
-    /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
-    /// none.
+    /// The most log bytes that are sent instead of a snapshot, as a multiple of the newest
+    /// snapshot's size. A negative factor disables syncing from the log. With `None`,
+    /// [`MAX_LOG_BYTES`] applies.
     pub snapshot_size_factor: Option<f64>,
     /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a
     /// snapshot.
     pub waits_for_log: bool,
-    /// Takes a snapshot if the log cannot serve. The learner may then get more than the job asks
-    /// for, see [`SyncOutcome::last`].
+    /// Takes a snapshot of the running tree if the learner cannot be synced from the log. That
+    /// snapshot may be newer than [`SyncJob::through`]; see [`SyncOutcome::last`].
     pub take: Option<TakeSnapshot<'a>>,
-    /// Why this learner must not get a snapshot.
+    /// If set, the learner must not get a snapshot. A sync that needs one fails with this message.
     pub snapshot_refusal: Option<&'a str>,
 }
 
@@ -184,6 +186,7 @@ pub fn sync_learner(
         Err(SyncError::TooEarly(reason)) if resources.waits_for_log => {
             return Err(SyncError::TooEarly(reason));
         }
+        // The log is unsuitable or unreadable, so the learner needs a snapshot.
         other => {
             if let Err(reason) = other {
                 warn!(
@@ -226,6 +229,8 @@ fn send_diff_or_trunc(
         SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
         _ => (PacketKind::DIFF, job.through),
     };
+    // DIFF carries the zxid at which the sync ends, but the transactions to send begin at `after`.
+    // After TRUNC they begin at the packet's zxid.
     out.last = if let SyncPlan::Diff { after } = plan { after } else { zxid };
 
     // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at that
@@ -287,6 +292,8 @@ fn plan_by_log(
         return Ok(None);
     }
 
+    // The plan depends on the common zxid, and on our first zxid after the learner's last one. That
+    // transaction is in the log or in the cache.
     let next_cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(next_cached);
@@ -305,7 +312,8 @@ fn may_have_diverged(store: &Mutex<Store>, job: &SyncJob) -> io::Result<bool> {
     let is_logged = store.is_logged(job.peer_last)?;
     let mark = store.mark_at(job.peer_last);
 
-    // Only a received snapshot covers the learner's last zxid, so there is no mark to compare.
+    // Our logs do not reach back to the learner's last zxid; only a snapshot that we once received
+    // covers it. We then have no mark to compare, and must assume that the histories differ.
     if !is_logged {
         return Ok(true);
     }
@@ -313,8 +321,9 @@ fn may_have_diverged(store: &Mutex<Store>, job: &SyncJob) -> io::Result<bool> {
     Ok(mark.differs(job.peer_mark) && !mutant!(HistoriesMixed))
 }
 
-/// Returns whether a learner on an older ZooKeeper cannot read a transaction after `zxid`, in this
-/// log or in memory, and may get a snapshot instead.
+/// Returns whether the learner must skip some transactions by getting a newer snapshot. That is so
+/// if it runs an older ZooKeeper that cannot decode a transaction after `zxid`, in `log` or in the
+/// cache, and if the job allows a snapshot for that purpose.
 fn needs_later_snapshot(
     job: &SyncJob,
     zxid: Zxid,
@@ -348,7 +357,8 @@ fn log_reaches_cache(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool,
     Ok(from >= job.files_through || replay.contains(job.files_through))
 }
 
-/// Sends SNAP with its body. Returns the log between it and the transactions in memory, if any.
+/// Sends SNAP and the snapshot. If that came from a file, returns the logged transactions between
+/// the file and the cached transactions, which the caller must send next.
 fn send_snapshot(
     store: &Mutex<Store>,
     job: &SyncJob,

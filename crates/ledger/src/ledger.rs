@@ -60,8 +60,9 @@ pub enum StepOutcome {
         /// The new names of the old files, the oldest first.
         set_aside: Vec<String>,
     },
-    /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
-    /// it answers with [`DiskStep::Resume`] only barriers are executed.
+    /// The truncation was refused, and nothing has changed. The caller must pass `TruncateRefused`
+    /// to the core. The ledger ignores further steps and appends until the core answers with
+    /// [`DiskStep::Resume`].
     TruncateRefused,
     /// The leader's snapshot cannot be used, and its link must be closed. The old history remains
     /// valid, and nothing is executed before [`DiskStep::AbandonSnapshot`].
@@ -104,7 +105,8 @@ impl Ledger {
         self.log.as_mut().expect("a log between two steps")
     }
 
-    /// Whether appends are to be ignored.
+    /// Whether the caller must drop appends, because the core queued them before it learned that a
+    /// step was refused.
     pub fn is_ignoring_appends(&self) -> bool {
         self.ignores_until.is_some()
     }
@@ -130,7 +132,8 @@ impl Ledger {
         self.log().sync().map_err(LedgerError::new)
     }
 
-    /// Closes the log, so that the next start trusts its end.
+    /// Closes the log and writes the clean marker, so that the next start need not rewrite the end
+    /// of the log.
     ///
     /// # Errors
     /// When the end of the log may not be durable.
@@ -138,10 +141,10 @@ impl Ledger {
         self.close_log()
     }
 
-    /// Executes a step. Everything that was appended before must be durable. `received` is
-    /// the snapshot that has come in, if any, and `applied` the last zxid of the running tree.
-    /// Calls `release` when that tree can be freed to make room for the next one. After that call,
-    /// the outcome has a tree or is an error.
+    /// Executes a step. Everything that was appended before must be durable. `received` is the
+    /// leader's snapshot, if one has arrived, and `applied` is the last zxid of the running tree.
+    /// The ledger calls `release` when the caller may free the running tree to make room for its
+    /// replacement. After that call, the result contains a new tree or is an error.
     ///
     /// # Errors
     /// When the step has failed, and the state of the files is unknown.
@@ -153,8 +156,9 @@ impl Ledger {
         release: &mut dyn FnMut(),
     ) -> Result<StepOutcome, LedgerError> {
         if let Some(awaited) = self.ignores_until {
-            // NEWLEADER has arrived before the refusal. The core has given up the old history, and
-            // would vote and serve as if it had the leader's. Only a restart corrects that.
+            // `CommitEpoch` shows that the core has processed NEWLEADER before it learned that the
+            // snapshot was refused. The core has given up the old history, and would vote and serve
+            // as if it had the leader's. Only a restart corrects that.
             if awaited == DiskStep::AbandonSnapshot && matches!(step, DiskStep::CommitEpoch(_)) {
                 return Err(LedgerError::new(
                     "cannot complete the sync without the leader's snapshot. The local data is \
@@ -173,9 +177,10 @@ impl Ledger {
                 epoch_outcome("acceptedEpoch", self.store().epochs().set_accepted(epoch))
             }
             DiskStep::AnnounceEpoch(epoch) => {
-                // The first transaction of a later epoch follows. Any epoch may follow any zxid, so
-                // if it were logged after a removed log, a start after a crash would not see that
-                // the end of the earlier epoch is missing, and would serve a history with a hole.
+                // The first transaction of a later epoch is logged next, so check now that no log
+                // file was removed. A new epoch may follow any zxid. Once that transaction is
+                // logged, a start after a crash could no longer see that the end of the earlier
+                // epoch is missing, and would serve a history with a hole.
                 self.check_logs()?;
                 epoch_outcome("currentEpoch.tmp", self.store().epochs().announce_current(epoch))
             }
@@ -460,7 +465,7 @@ fn epoch_outcome(file: &str, written: io::Result<()>) -> Result<StepOutcome, Led
     }
 }
 
-/// The last zxid of a lost history.
+/// The last zxid of a member that has lost its data. It is below 0, the zxid of an empty database.
 const LOST_HISTORY_ZXID: Zxid = Zxid(-1);
 
 /// Loads the newest snapshot and replays the log after it.

@@ -18,7 +18,7 @@ pub fn load(reader: &mut SnapshotReader, options: TreeOptions) -> Result<Tree, L
     load_with_progress(reader, options, &|| {})
 }
 
-/// Does the same as [`load`], and calls `on_progress` for each piece.
+/// Does the same as [`load`], and calls `on_progress` for each decoded piece of the body.
 pub(crate) fn load_with_progress(
     reader: &mut SnapshotReader,
     options: TreeOptions,

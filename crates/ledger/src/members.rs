@@ -64,7 +64,8 @@ fn is_proposed_file_valid(
 }
 
 /// Returns the configuration in the tree if it is valid and later than `version`. That happens when
-/// the member has logged and acknowledged a reconfiguration, and had no disk space for its file.
+/// the member has logged and acknowledged a reconfig, but had no disk space to write the dynamic
+/// configuration file. `epoch` is the member's `currentEpoch`.
 fn later_in_tree(
     me: Sid,
     active: &Config,

@@ -12,6 +12,7 @@ use oxkeeper_tree::{CHARSET_EXPLANATION, DigestMismatch};
 pub struct MismatchLog {
     /// The epoch of the last excusable mismatch that was logged.
     excused_epoch: Option<u32>,
+    /// Limits the errors about other mismatches to one per 60,000 ms.
     errors: LogLimiter<60_000>,
 }
 

@@ -10,8 +10,9 @@ use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::{Directories, DiskRef, LogHandoff, OpenError, OpenOptions, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 
-/// How many older snapshots are loaded to check one with a non-ASCII path. Under a leader with
-/// another charset, every snapshot is suspect.
+/// The most older snapshots that are loaded to check a suspect snapshot with a non-ASCII path. The
+/// search needs a limit: under a leader with another charset, every snapshot is suspect, and all of
+/// them would be loaded.
 const MAX_OLDER_SNAPSHOTS: usize = 3;
 
 /// Opens a directory. Leaves out a snapshot of another history, which a mistaken copy may have put
@@ -73,6 +74,7 @@ pub fn open_after_reload(
 
         match open(&foreign) {
             Ok(opened) if !opened.is_snapshot_suspect => return Ok(opened),
+            // The older snapshot is suspect too. The next iteration examines it.
             Ok(_) => {}
             Err(OpenError::Corrupt(corrupt)) => {
                 warn!(
@@ -87,7 +89,9 @@ pub fn open_after_reload(
     }
 }
 
-/// Returns the snapshots to skip, if an older one leads to the digest that the log has at `zxid`.
+/// Tries to prove that the suspect snapshot at `zxid` is foreign. The proof is an older snapshot
+/// that, with the log replayed up to `zxid`, gives the digest that the log has there. Returns the
+/// names of the snapshots to skip, or `None` if there is no proof.
 fn prove_foreign(
     open: impl Fn(&[String]) -> Result<Opened<Tree>, OpenError>,
     mut skipped: Vec<String>,
@@ -123,9 +127,10 @@ fn matches_log_at(opened: Opened<Tree>, zxid: Zxid) -> Result<bool, OpenError> {
     Ok(false)
 }
 
-/// Returns whether a snapshot belongs to another history: its digest is neither the one in the log
-/// at its zxid, nor the one before the next transaction. (A start may have removed ephemerals from
-/// the tree, and then the next one fits.)
+/// Returns whether a suspect snapshot belongs to another history. A snapshot can also be suspect
+/// because startup has removed ephemeral znodes without a transaction. To tell these cases apart,
+/// the log is applied up to the next transaction with a digest. The snapshot is foreign if that
+/// digest does not match either, or if there is none.
 fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {
     let Some(snapshot) = opened.snapshot else { return Ok(false) };
     let mut tree = snapshot.state;

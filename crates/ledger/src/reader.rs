@@ -13,11 +13,11 @@ use std::sync::Mutex;
 const MAX_UNSPLIT_BYTES: usize = 60 << 10;
 /// How much of longer input is buffered in order to find the length of the next packet.
 const LOOKAHEAD_BYTES: usize = 8 << 10;
-/// The kind, the zxid and the data length of a packet.
+/// The length of a packet's fixed head: its type (4 bytes), zxid (8) and data length (4).
 const HEAD_BYTES: usize = 16;
-/// Room for the identities that follow the data.
+/// The space that is reserved for the `authinfo` identities, which follow a packet's data.
 const TRAILER_BYTES: usize = 256;
-/// Limit for the memory that is reserved for data that has only been announced.
+/// The most memory that is reserved for packet data that has not arrived yet.
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 /// What a [`LinkReader`] has decoded.
@@ -75,9 +75,11 @@ impl LinkReader {
         let missing_bytes = packet_bytes.saturating_sub(self.input.len()).min(MAX_RESERVED_BYTES);
 
         if packet_bytes > LOOKAHEAD_BYTES && missing_bytes > 0 {
+            // A large packet is incomplete: reserve its memory, and take no more than fits.
             self.input.reserve(missing_bytes);
             missing_bytes.min(available_bytes)
         } else if available_bytes > MAX_UNSPLIT_BYTES && !self.is_receiving() {
+            // Take only enough to see the length of the next packet, which may be large.
             LOOKAHEAD_BYTES
         } else {
             available_bytes

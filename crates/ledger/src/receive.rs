@@ -111,6 +111,7 @@ pub fn is_snapshot_write_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<WriteError>())
 }
 
+/// Marks an error of the local disk, for [`is_snapshot_write_error`].
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 struct WriteError(io::Error);

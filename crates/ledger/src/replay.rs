@@ -27,9 +27,10 @@ pub fn set_snapshot_zxid(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDig
     }
 }
 
-/// Applies the log after a snapshot, and reports each record before it is applied and each digest
-/// that differs. Returns whether the last digest in the log matches. If so, the tree is right,
-/// even if earlier digests differed. An excusable mismatch counts as no digest.
+/// Applies the log after a snapshot. Calls `record` before each transaction is applied, and
+/// `mismatch` for each digest that differs. Returns whether the last digest in the log matches. If
+/// so, the tree is right, even if earlier digests differed. A mismatch that a ZooKeeper server with
+/// another charset could explain (an *excusable* one) does not affect the result.
 ///
 /// # Errors
 /// When a record is not a transaction.
@@ -42,13 +43,14 @@ pub fn replay(
     replay_until(tree, log, None, false, record, mismatch).map(|reached| reached.digests_match)
 }
 
-/// Where the tree of the process before a reload has stopped.
+/// The point at which the replay after a reload stops, so that the new process has the same tree as
+/// the previous one.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayTarget {
     /// The last transaction that the previous process had applied.
     pub at: Milestone,
-    /// Whether the log may continue after it. Only an ensemble member learns later whether those
-    /// transactions are committed.
+    /// Whether the log may have transactions after `at`, which stay unapplied. This is true only
+    /// for an ensemble member, whose leader decides later whether they are committed.
     pub may_have_tail: bool,
 }
 
@@ -86,10 +88,12 @@ pub fn replay_to(
     // its vote, and as leader overwrite the intact members.
     tree.set_recorded_utf8_epoch(store.epochs().utf8_epoch(mark_at));
 
+    // If no tail is allowed, the stop is usable only if it is the end of the log.
     let at =
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
-    // The startup findings report the last zxid -1 for a directory that may have lost its data. The
-    // first comparison then fails, because such a directory does not even hold the empty history.
+    // Check whether the snapshot itself ends at the stop. The first comparison excludes a directory
+    // that may have lost its data: its startup findings have the last zxid -1, and it must not pass
+    // for the empty history.
     let is_at_stop = store.startup_findings().last == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
     replay_until(tree, log, at, is_at_stop, record, mismatch)

@@ -13,9 +13,10 @@ const MIN_TRIM_INTERVAL_BYTES: i64 = 16 << 20;
 /// The trim interval of a large tree is its data size divided by this.
 const TRIMS_PER_TREE: i64 = 32;
 
-/// Returns after how many bytes of transactions a replay or a DIFF returns freed memory. glibc
-/// keeps a replaced value in the arena of the thread that loaded it, where the applying thread
-/// cannot reuse it. The interval grows with the tree, as the cost of a trim does.
+/// Returns how many bytes of transactions a replay or a DIFF applies between two trims. Trims are
+/// needed because glibc returns the memory of a replaced value to the arena of the thread that
+/// loaded it, where the applying thread cannot reuse it. A trim takes longer for a larger tree, so
+/// the interval grows with the tree.
 pub fn trim_interval_bytes(tree: &Tree) -> u64 {
     (tree.approximate_data_size() / TRIMS_PER_TREE).max(MIN_TRIM_INTERVAL_BYTES).cast_unsigned()
 }

@@ -43,7 +43,7 @@ pub fn load_durable_state(
         has_diverged: epochs.has_hole,
         last_mark: logged.last.mark,
         last_committed: epochs.last_committed,
-        // The record lists the epochs up to the snapshot, and the log shows those after it.
+        // `oxkeeper.epochs` lists the epochs up to the snapshot, and the log shows the later ones.
         epoch_starts: EpochStarts::joined(
             epochs.epoch_starts,
             logged.snapshot_zxid,
@@ -51,8 +51,8 @@ pub fn load_durable_state(
         ),
     };
 
-    // A corrupt snapshot need not be recorded: every start finds the file again, until a SNAP moves
-    // it aside.
+    // Unlike other signs of data loss, a corrupt snapshot is not recorded in `oxkeeper.epochs`.
+    // Every start finds the file again, until a snapshot from the leader replaces it.
     if let Some(zxid) = findings.corrupt_snapshot {
         warn!(
             "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {} with the \

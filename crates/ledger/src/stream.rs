@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex};
 
 /// The bytes that are copied under one lock of the tree.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Room for the znode with which a chunk exceeds [`CHUNK_BYTES`], unless that is a large one.
+/// Extra capacity of a chunk's buffer. A chunk ends with the znode that crosses [`CHUNK_BYTES`],
+/// and this avoids a reallocation unless that znode is large.
 const CHUNK_SLACK_BYTES: usize = 4096;
 /// The chunks that are spilled for each one that is sent. Sending continues meanwhile, so that the
 /// learner does not time out.
@@ -37,14 +38,14 @@ pub struct SnapshotStream {
     pub zxid: Zxid,
     /// The digest of its state.
     pub digest: u64,
-    /// The body. Nothing is to be read after an error.
+    /// The serialised body, in chunks. The caller must stop at the first error.
     pub chunks: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
 }
 
 impl SnapshotStream {
-    /// Streams the current state of a tree. Spills to the store once the tree has saved more than
-    /// `max_saved_bytes` for this stream, and fails if that leaves less than `min_free_bytes`
-    /// there.
+    /// Streams the current state of a tree. Once the old znode states that the tree has saved for
+    /// this stream exceed `max_saved_bytes`, the rest is spilled to a temporary file in `store`.
+    /// The stream fails if that file would leave less than `min_free_bytes` of disk space.
     pub fn begin(
         tree: Arc<impl SharedTree + 'static>,
         store: Arc<Mutex<Store>>,
@@ -86,6 +87,7 @@ impl<T: SharedTree> Source<T> {
     fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(view) = &mut self.view else { return Ok(None) };
         let mut chunk = Vec::with_capacity(CHUNK_BYTES + CHUNK_SLACK_BYTES);
+        // `saved_bytes` is `None` if the view does not belong to this tree any more.
         let is_last = self.tree.with_tree(|tree| {
             view.saved_bytes(tree).map(|_| view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
         });
