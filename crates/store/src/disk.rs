@@ -44,7 +44,7 @@ pub struct Entry {
     pub name: String,
     /// Length in bytes, padding and holes included.
     pub size: u64,
-    /// The allocated bytes, which exclude holes, as far as is known.
+    /// The bytes that are allocated on the disk, which exclude holes.
     pub stored: u64,
 }
 
@@ -59,8 +59,8 @@ pub struct Identity {
     pub created: Option<std::time::SystemTime>,
 }
 
-/// Identifies a file across restarts and mounts. Inode numbers are reused, so the birth time is
-/// required. Device numbers change when a volume is attached again, so they are left out.
+/// Identifies a file across restarts and mounts. A file system reuses inode numbers, so the id also
+/// has the birth time. It has no device number, which changes when a volume is attached again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileId {
     /// The inode number.
@@ -83,7 +83,7 @@ pub enum OpenMode {
 /// Keeps a directory locked until it is dropped.
 pub struct Lock {
     _held: Box<dyn Send + Sync>,
-    /// Set if the directory cannot be locked at all, for the operator.
+    /// A warning for the operator, if locking was impossible and this value excludes nobody.
     pub warning: Option<String>,
 }
 
@@ -230,7 +230,8 @@ impl io::Read for FileReader {
 pub const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
 /// The unit of `st_blocks`, whatever the block size of the file system.
 const STAT_BLOCK_BYTES: u64 = 512;
-/// The step in which the data of a padded file are searched.
+/// The precision with which the end of the data in a padded file is found. The search for holes
+/// advances by this much at a time.
 const DATA_STEP_BYTES: u64 = 1 << 20;
 
 /// Returns whether an error means that the disk or a quota is full.
@@ -238,12 +239,12 @@ pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Returns whether an error is due to permissions, which says nothing about the file.
+/// Returns whether an error is due to permissions. The file itself may then be intact.
 pub fn is_permission_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
-/// Returns whether the process lacks descriptors or memory, which says nothing about the file.
+/// Returns whether the process lacks descriptors or memory. The file itself may then be intact.
 pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
@@ -282,8 +283,9 @@ pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
     Ok(end)
 }
 
-/// As [`end_of_data`], without a last block of zeros after a hole. Java pads a log by writing one
-/// zero 64 MiB ahead, and a reader would otherwise search the whole hole for the last record.
+/// Works like [`end_of_data`], but ignores a final block of zeros that follows a hole. ZooKeeper
+/// pads a log by writing one zero byte 64 MiB ahead. If that block counted as data, a reader would
+/// search the whole hole for the last record.
 pub(crate) fn end_before_padding(file: &dyn DiskFile) -> io::Result<u64> {
     let size = file.size()?;
     let mut end = 0;

@@ -31,7 +31,7 @@ pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 pub const SESSIONS: &str = "oxkeeper.sessions";
 /// The session log before the last rotation.
 pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
-/// The last torn tail that a start has truncated.
+/// A copy of the torn tail that startup has last removed from a log, kept for the operator.
 pub const TORN_TAIL: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.
 pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
@@ -39,15 +39,18 @@ pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 pub const NEXT_LOG: &str = "oxkeeper.tmp.next-log";
 /// The file that the log writes to test whether a full disk has space again.
 pub const SPACE_PROBE: &str = "oxkeeper.tmp.trial";
-/// The rest of a snapshot for a slow learner. The name is removed as soon as the file is open.
+/// The temporary file for the part of a snapshot that a slow learner has not received yet. It is
+/// unlinked as soon as it is open.
 pub const SPILL: &str = "oxkeeper.tmp.spill";
-/// The prefix of a staged history, which is to replace the old one.
+/// The prefix of *staged* files: a new snapshot and logs that are to replace the current ones, and
+/// that recovery ignores until then.
 pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
 /// The plan to install the staged history. Once it exists, that history replaces the old one.
 pub const ADOPTION_PLAN: &str = "oxkeeper.adopting";
 /// The prefix of files that are no longer part of the history.
 pub const ASIDE_PREFIX: &str = "oxkeeper.aside.";
-/// The prefix of a snapshot that was saved at an exit with corrupt files. No start loads it.
+/// The prefix of a snapshot of the in-memory tree that a server saves when it exits with lost or
+/// corrupt files. Startup never loads it.
 pub const RESCUE_PREFIX: &str = "oxkeeper.rescue.";
 
 /// The compression of a snapshot, which is the last part of its name.

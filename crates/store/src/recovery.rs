@@ -53,6 +53,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::thread;
 
+/// The most logs that startup opens and fsyncs at a time, each on its own thread.
 const MAX_CONCURRENT_FSYNCS: usize = 16;
 
 /// The reason why a directory was not opened.
@@ -110,7 +111,8 @@ pub struct OpenOptions {
     pub autocreate_database: bool,
     /// `zookeeper.snapshot.trust.empty`: replay logs without a snapshot on an empty tree.
     pub trust_empty_snapshot: bool,
-    /// Whether a leader can replace the data. If so, [`History::corrupt_snapshot`] is no error.
+    /// Whether the server is an ensemble member. It can then get new data from a leader, so
+    /// [`History::corrupt_snapshot`] does not stop it from starting.
     pub is_member: bool,
 }
 
@@ -143,7 +145,8 @@ pub struct Loaded<T> {
 /// The content of a directory.
 #[derive(Clone, Debug)]
 pub struct Recovered<T> {
-    /// The snapshot; `None` with an empty history, and if logs were trusted without one.
+    /// The loaded snapshot. `None` for an empty database, or if `snapshot.trust.empty` allows logs
+    /// without a snapshot.
     pub snapshot: Option<Loaded<T>>,
     /// The log after it.
     pub history: History,
@@ -266,6 +269,7 @@ fn check_without_snapshot(
     failed: &[Zxid],
     notes: &[String],
 ) -> Result<(), Corrupt> {
+    // An unreadable `snapshot.0` is the empty tree, so nothing is lost with it.
     let is_trusted = options.trust_empty_snapshot && failed.iter().all(|zxid| *zxid == Zxid::ZERO);
     if !failed.is_empty() && !is_trusted {
         return Err(corrupt(
@@ -327,9 +331,10 @@ fn open_log(location: &DataLocation<'_>, name: &str) -> Result<LogFile, OpenErro
         let file = location.disk.open(&path, OpenMode::Read)?;
 
         // `synced-before-read`: a process that crashed may have left records in the page cache
-        // only. We are about to vote with them, so a power cut must not take them away.
-        // After a failure no marker may vouch for the file, which an operator may have overwritten
-        // with a copy.
+        // only. We are about to vote with them, so a power cut must not take them away. If the
+        // fsync fails, remove `oxkeeper.clean`, so that the next start does not take the log for
+        // durable. The marker could be wrong, because an operator may have overwritten the log with
+        // a copy.
         file.sync_data().inspect_err(|_| clean_marker::discard(location.disk, location.logs))?;
         LogFile::new(file, name)
     };
@@ -354,7 +359,9 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     let Snapshots { loaded, mut failed, unfinished } =
         load_newest(location, foreign, load, &mut notes)?;
 
-    // Java also reads names with a suffix, such as `log.5.bak`, which no server gives.
+    // Separate the logs whose names have a suffix, such as `log.5.bak`. No server creates such
+    // names, so these logs are not replayed. ZooKeeper would read them, so `check_misnamed_logs`
+    // examines them below.
     let (mut logs, misnamed_logs): (Vec<_>, Vec<_>) = log_entries
         .iter()
         .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())))
@@ -399,6 +406,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         }
     }
 
+    // Note the newest unfinished snapshot that the logs cannot stand in for.
     history.unfinished = unfinished
         .into_iter()
         .filter(|zxid| *zxid > base && !covers_snapshot(&history.epochs, *zxid))
@@ -410,7 +418,8 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     Ok(Recovered { snapshot: loaded, history, files, is_empty: false })
 }
 
-/// Fails if ZooKeeper would continue a history that ends at `last` with one of these logs.
+/// Fails if a log with a nonstandard name begins after `last`, the end of the recovered history.
+/// ZooKeeper would replay that log, so ignoring it could lose transactions.
 fn check_misnamed_logs(logs: &[(Zxid, &str)], last: Zxid) -> Result<(), Corrupt> {
     let Some((zxid, name)) = logs.iter().find(|(zxid, _)| *zxid > last) else { return Ok(()) };
     let reason = format!(

@@ -76,7 +76,8 @@ pub enum SessionActivity {
 pub struct Client {
     /// Its address.
     pub address: SocketAddr,
-    /// Scheme and user, as in `digest:alice`. Never a hash.
+    /// The client's identities, each as scheme and user, such as `digest:alice`. Password hashes
+    /// are never included.
     pub identities: Vec<String>,
 }
 
@@ -167,6 +168,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     })
 }
 
+/// Appends a space and the escaped text, truncated to [`MAX_FIELD_BYTES`] at a character boundary.
 fn push_field(out: &mut Vec<u8>, text: &str) {
     out.push(b' ');
     let end = (0..=MAX_FIELD_BYTES).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);

@@ -17,7 +17,7 @@ use oxkeeper_proto::Zxid;
 use std::io;
 use std::path::Path;
 
-/// Java takes a shorter uncompressed snapshot for incomplete.
+/// ZooKeeper considers an uncompressed snapshot incomplete if it is shorter than this.
 const MIN_COMPLETE_BYTES: u64 = 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 

@@ -44,6 +44,7 @@ pub struct Store {
     /// The logs as they were at startup.
     logged: LogSummary,
     epochs: EpochFiles,
+    /// The files that the next startup needs, for the integrity check and for repairs.
     inventory: Inventory,
     durable_end: Arc<DurableEnd>,
     locks: DirectoryLocks,
@@ -88,7 +89,9 @@ impl Store {
         zxid: Zxid,
         compression: Compression,
     ) -> io::Result<SnapshotWriter> {
-        // A newer snapshot would hide the corrupt one, and the next start would trust this tree.
+        // Refuse while startup has found a corrupt snapshot that the logs cannot replace. The tree
+        // may then be wrong. A newer snapshot of it would hide the corrupt one, and the next start
+        // would trust the tree.
         if let Some(corrupt) = self.findings.corrupt_snapshot {
             return Err(io::Error::other(format!(
                 "snapshot {corrupt} is corrupt, and the leader has not replaced the data yet"
@@ -99,8 +102,10 @@ impl Store {
         SnapshotWriter::create(&self.disk, &self.directories.snapshots(), zxid, compression)
     }
 
-    /// Opens the newest snapshot that looks complete, except those that the start could not load.
-    /// Its body and the log after it ([`Store::read_log`]) make a state.
+    /// Opens the snapshot from which the tree can be loaded again, together with the log after it
+    /// ([`Store::read_log`]). That is the newest one that looks complete and is not newer than the
+    /// last one that this process has written or loaded. Snapshots that startup could not load are
+    /// thus left out.
     pub fn newest_snapshot(&self) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         let base = Some(self.inventory.base_zxid());
         self.open_snapshot(self.newest_snapshot_file(|it| names::snapshot_zxid(&it.name) <= base)?)
@@ -180,8 +185,9 @@ impl Store {
         &self.logged
     }
 
-    /// Returns the bytes in the directories of snapshots and logs, as `dirs` reports them. Padding
-    /// and replaced histories count, other files of Oxkeeper do not.
+    /// Returns the sizes of the snapshot directory and of the log directory, as the `dirs` command
+    /// reports them. They include log padding and files that were set aside, but no other
+    /// `oxkeeper.*` files.
     pub fn sizes(&self) -> io::Result<(u64, u64)> {
         let is_included = |name: &str| {
             !name.starts_with(names::OXKEEPER_PREFIX) || name.starts_with(names::ASIDE_PREFIX)

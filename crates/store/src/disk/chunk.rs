@@ -3,9 +3,10 @@
 use std::io::{self, ErrorKind, Read};
 use std::ops::Deref;
 
-/// The alignment of a chunk. The allocator places large buffers 16 bytes after a page boundary, and
-/// the kernel copies from the start of a page. AMD's Zen 3 and 4 copy six times slower if the page
-/// offset of the destination is less than 32 bytes above that of the source.
+/// The alignment of a chunk's content, which avoids slow copies from the kernel. AMD's Zen 3 and 4
+/// copy six times slower if the destination's offset in its page is less than 32 bytes above the
+/// source's. An unaligned chunk would hit that case: the kernel copies from the start of a page,
+/// and the allocator places large buffers 16 bytes after one.
 const ALIGNMENT: usize = 64;
 
 /// Bytes that were read from a file, in an aligned buffer that can be reused.

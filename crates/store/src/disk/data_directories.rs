@@ -50,7 +50,7 @@ impl DataDirectories {
         }
     }
 
-    /// Returns why the configured paths are unusable, although the directories exist.
+    /// Returns a warning if a directory still exists, but was moved or has become inaccessible.
     pub fn warning(&self) -> Option<DirectoryWarning> {
         self.held.iter().find_map(HeldDirectory::warning)
     }
@@ -72,7 +72,8 @@ impl DataDirectories {
         self.held.iter().try_for_each(HeldDirectory::check_permissions)
     }
 
-    /// Translates a configured path for a message, or for a reader that does not use this disk.
+    /// Returns where the file with the configured `path` is now, which differs if its directory was
+    /// moved. This is for messages, and for code that opens the file without this [`Disk`].
     pub fn current_path(&self, path: &Path) -> PathBuf {
         let mut moved = self.held.iter().filter(|held| !held.is_at_configured_path());
         let translate = |held: &HeldDirectory| -> Option<PathBuf> {
@@ -132,9 +133,9 @@ impl DataDirectories {
         Ok(())
     }
 
-    /// Returns whether a state file is checked and repaired. `myid` is not once the data directory
-    /// has moved: it lies outside `version-2`, and the operator decides where the next start finds
-    /// it.
+    /// Returns whether a state file is checked and repaired. All are, except `myid` after the data
+    /// directory was moved. That file lies outside `version-2`, and the operator decides where the
+    /// next start finds it.
     fn is_needed(&self, file: StateFile) -> bool {
         file != StateFile::MyId
             || self.find(&self.paths.snapshots()).is_none_or(HeldDirectory::is_at_configured_path)
@@ -187,7 +188,8 @@ impl Disk for DataDirectories {
         disk.identity(path)
     }
 
-    /// A running server creates no directory by its path.
+    /// Always fails. A running server creates a directory only in `recreate_deleted`, which uses
+    /// the open parent directory instead of a path.
     fn create_directories(&self, _: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -216,6 +218,7 @@ impl Disk for DataDirectories {
         let (_, target) = self.resolve(to);
         let Some(file) = self.state_file(to) else { return disk.rename(source, target) };
 
+        // This rename replaces a state file, so remember the new content.
         let content = disk.read(source)?;
         let mut remembered = self.state_files();
         disk.rename(source, target)?;
@@ -229,6 +232,7 @@ impl Disk for DataDirectories {
 
         let mut remembered = self.state_files();
         let removed = disk.remove(name);
+        // Forget the content if the file is gone now, so that no repair brings it back.
         if removed.as_ref().err().is_none_or(is_missing) {
             remembered.remove(&file);
         }

@@ -41,7 +41,7 @@ impl fmt::Display for DirectoryWarning {
 pub(super) struct HeldDirectory {
     /// The configured path.
     pub path: PathBuf,
-    /// Replaced only by [`Self::recreate`].
+    /// The open directory. Only [`Self::recreate`] replaces it.
     open: Mutex<Arc<OpenDirectory>>,
     /// `None` if the parent is not readable.
     parent: Option<OpenDirectory>,
@@ -93,6 +93,8 @@ impl HeldDirectory {
         self.is_at(&path).unwrap_or(true).then_some(path)
     }
 
+    /// Returns a warning if the directory was moved or is inaccessible. A deleted directory gets
+    /// none, because the integrity check reports it as data loss.
     pub(super) fn warning(&self) -> Option<DirectoryWarning> {
         let is_in_place = self.is_at(&self.path);
         if self.is_deleted() {
@@ -147,8 +149,9 @@ impl HeldDirectory {
         Ok(())
     }
 
-    /// Returns the directories along the configured path, nearest first, that are on the original
-    /// file system. Any other may be a mount point, whose files the next mount would hide.
+    /// Returns the places for a rescue snapshot: the directory's path and its ancestors, nearest
+    /// first. Only those on the original file system qualify. Any other may be the mount point of
+    /// the unmounted data volume, and the next mount would hide a file in it.
     pub(super) fn rescue_directories(&self) -> Vec<(DiskRef, PathBuf)> {
         let open = |path: &Path| -> Option<(DiskRef, PathBuf)> {
             let file = OpenDirectory::open_in(&RealDisk, path).ok()?.file;

@@ -37,7 +37,8 @@ impl Fingerprint {
     }
 }
 
-/// A read-only descriptor of a file that a start needs.
+/// A read-only descriptor of a log or snapshot that the next startup needs. It keeps the content
+/// readable after the file is deleted.
 #[derive(Clone)]
 pub(crate) struct KeptFile(pub FileRef);
 

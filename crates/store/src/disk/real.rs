@@ -37,7 +37,8 @@ impl RealDisk {
 /// An open directory. As a [`Disk`] it takes relative paths, which stay valid when it is renamed.
 pub(super) struct OpenDirectory {
     pub file: fs::File,
-    /// Other users have access, so new files are private and never follow a link.
+    /// Whether other users may have access to the directory. New files are then created with mode
+    /// 0600 and `O_EXCL`, which never follows a symbolic link.
     pub is_shared: bool,
 }
 
@@ -99,8 +100,8 @@ impl<T: Root> Disk for T {
             // Follows links: an operator may have moved logs to another disk.
             let file = match stat(AtFlags::empty()) {
                 Ok(file) => file,
-                // The file was removed since the listing, or a link leads nowhere. The latter is
-                // an error for logs and snapshots.
+                // Skip a file that was removed since the listing, and a dangling symbolic link. A
+                // dangling link with the name of a log or snapshot is an error instead.
                 Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
                 Err(error) => {
                     let reason = format!("{}: {error}", path.display());
@@ -202,10 +203,10 @@ impl<T: Root> Disk for T {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Lock::new(file))),
             Err(Errno::WOULDBLOCK) => Ok(None),
-            // NFS refuses an exclusive lock on a read-only descriptor with EBADF. A shared lock is
-            // allowed, and shows whether a running server holds the exclusive one.
+            // NFS refuses an exclusive lock on a read-only descriptor with EBADF. It allows a
+            // shared lock, so try that: it is refused if a running server holds the exclusive one.
             Err(Errno::BADF) if try_shared() == Err(Errno::WOULDBLOCK) => Ok(None),
-            // NFS without its lock service, for instance.
+            // Locking does not work here, for example on NFS without its lock service.
             Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
         }
     }

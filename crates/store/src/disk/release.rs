@@ -9,17 +9,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+/// Smaller files are freed at once.
 const LARGE_FILE_BYTES: u64 = 16 << 20;
+/// A large file is truncated by this much at a time, with [`STEP_PAUSE`] in between.
 const STEP_BYTES: u64 = 8 << 20;
 const STEP_PAUSE: Duration = Duration::from_millis(50);
-/// Each queued file holds a descriptor.
+/// The capacity of the queue. It is small because each queued file holds a descriptor.
 const MAX_QUEUED_FILES: usize = 4;
 
 /// The files that are queued or being freed.
 static PENDING: AtomicUsize = AtomicUsize::new(0);
 static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
     let (queue, files) = sync_channel(MAX_QUEUED_FILES);
-    // Without the thread, the queue refuses every file.
+    // If the thread cannot be started, the receiver is dropped. Every send then fails, and files
+    // are freed at once.
     let _ = std::thread::Builder::new().name("Release".to_owned()).spawn(move || {
         for file in files {
             free_in_steps(file);

@@ -34,7 +34,8 @@ enum Fault {
 
 #[derive(Default)]
 struct State {
-    /// The number of crashes. Open files from before the last one are dead.
+    /// The number of simulated crashes. Files that were opened before the last one fail every
+    /// operation.
     generation: u64,
     directories: BTreeSet<PathBuf>,
     files: BTreeMap<u64, Inode>,
@@ -51,7 +52,7 @@ struct State {
     reports_errors_once: bool,
     capacity_bytes: Option<u64>,
     counts: Counts,
-    /// The power fails after so many operations that change something.
+    /// How many more changing operations succeed before the power fails.
     operations_until_power_cut: Option<u64>,
     /// The power fails before a rename to this name, or to a name with this beginning if it ends
     /// with a dot.
@@ -256,6 +257,7 @@ impl Inode {
         let in_order = random.below(2) == 0;
         let first = dirty.values().min().copied().unwrap_or(0);
         let last = dirty.values().max().copied().unwrap_or(0);
+        // The `+ 2` lets `moment` exceed `last`, so that all writes can survive.
         let moment = first + random.below(last - first + 2);
         let share = random.below(5);
         for (index, number) in dirty {

@@ -5,7 +5,8 @@ use super::Directories;
 use crate::names;
 use std::path::PathBuf;
 
-/// A small file whose content a running server remembers. A repair writes them in this order.
+/// A small file whose content a running server remembers. A repair restores the files in the order
+/// of these variants. The module `names` describes each file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StateFile {
     Members,
@@ -56,11 +57,14 @@ impl StateFile {
         self.directory(directories).join(self.name())
     }
 
+    /// Whether a standalone server needs the file too, and not only an ensemble member.
     pub(crate) fn is_needed_standalone(self) -> bool {
         matches!(self, Self::LogDirectory | Self::EpochRecord)
     }
 
-    /// Whether the file tells a start that the snapshot and logs beside it are complete.
+    /// Whether startup takes the existence of this file as a sign that the snapshot and logs beside
+    /// it are complete. A repair must therefore restore such a file only after the snapshot and
+    /// logs.
     pub(crate) fn declares_data_complete(self) -> bool {
         matches!(self, Self::AcceptedEpoch | Self::CurrentEpoch)
     }
@@ -75,13 +79,15 @@ impl StateFile {
 
         match self {
             _ if found.is_empty() => Content::Corrupt,
-            // An operator may prepare another id for the next start.
+            // A different `myid` is not corruption: an operator may have changed it for the next
+            // start.
             Self::MyId => Content::Usable,
+            // Another valid number was written by somebody else. Anything else is corrupt.
             Self::AcceptedEpoch | Self::CurrentEpoch if found.iter().all(u8::is_ascii_digit) => {
                 Content::Foreign
             }
             Self::AcceptedEpoch | Self::CurrentEpoch => Content::Corrupt,
-            // The file was truncated.
+            // The file has only the beginning of the remembered content, so it was truncated.
             _ if remembered.starts_with(found) => Content::Corrupt,
             Self::Members => Content::Foreign,
             // Startup verifies the checksums of these two files, and treats a corrupt one as

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 const MIN_PIECE_BYTES: u64 = 256 << 10;
 const MAX_PIECE_BYTES: u64 = 2 << 20;
-/// The throughput of a basic cloud volume: 125 MB/s.
+/// The assumed throughput of the disk, from which a piece's size is computed. It is that of a basic
+/// cloud volume: 125 MB/s.
 const BYTES_PER_MICROSECOND: u64 = 125;
 const FULL_SPEED_PIECE_BYTES: u64 = 8 << 20;
 
@@ -51,7 +52,8 @@ impl WriteBack {
         Self { started: offset, completed: offset, synced: offset, latency: None }
     }
 
-    /// Notes that the file is written up to `end`. An error is as serious as a failed fsync.
+    /// Tells the write-back that the file is now written up to `end`, and writes back or fsyncs if
+    /// enough has accumulated. The caller must treat an error like a failed fsync.
     pub(crate) fn advance(&mut self, file: &dyn DiskFile, end: u64, pace: Pace) -> io::Result<()> {
         if end - self.synced >= pace.fsync_interval_bytes() {
             file.sync_data()?;

@@ -11,8 +11,8 @@ use std::path::Path;
 
 const PROOF_HEADER: &str = "oxkeeper.synced 1\n";
 
-/// Says that the log was closed cleanly. It names the log and its end, so that it no longer counts
-/// when another server has written since.
+/// Says that the log was closed cleanly. The marker names the log and its end. If another server
+/// has written since, they no longer match the files, and startup ignores the marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CleanMarker {
     /// The file name of the log.
@@ -48,6 +48,7 @@ pub(crate) struct ContentHash(u64);
 
 impl ContentHash {
     pub(crate) fn add(&mut self, checksum: u32) {
+        // The multiplier is 2^64 divided by the golden ratio, which spreads the bits well.
         let mixed = (self.0 ^ u64::from(checksum)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = mixed.rotate_left(32);
     }

@@ -15,8 +15,9 @@ pub struct EpochRecord {
     pub accepted: i64,
     /// The current epoch, as in `currentEpoch`.
     pub current: i64,
-    /// The epoch that may be written to `currentEpoch` next, usually the promised one; otherwise
-    /// the same as `current`.
+    /// The epoch that this server expects to write to `currentEpoch` next, usually the one that it
+    /// has just accepted. It equals `current` if no change is expected. Startup accepts either
+    /// number in `currentEpoch`.
     pub next: i64,
     /// Whether the standing is `new`: with these files the server has neither synchronised with a
     /// leader nor led, or it has run standalone since.
@@ -26,10 +27,11 @@ pub struct EpochRecord {
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch.
     pub epoch_starts: EpochStarts,
-    /// First zxid of a log that was removed while the server was running, until a snapshot covers
-    /// it.
+    /// The first zxid of a log that was removed while the server was running. It is cleared once a
+    /// snapshot covers that log.
     pub lost_log: Option<Zxid>,
-    /// The last epoch whose leader is known to have hashed non-ASCII paths in UTF-8.
+    /// The last epoch whose leader is known to have hashed non-ASCII paths in UTF-8. A digest
+    /// mismatch in that epoch cannot be blamed on a JVM with another charset.
     pub utf8_epoch: Option<u32>,
 }
 
@@ -77,7 +79,7 @@ impl EpochRecord {
                 "lost" => record.lost_log = Some(Zxid(i64::from_str_radix(value, 16).ok()?)),
                 "utf8_epoch" => record.utf8_epoch = Some(value.parse().ok()?),
                 "begin" => epoch_starts.push(parse_milestone(value)?),
-                // Written by a later version.
+                // Ignore unknown keys, which a later release may have written.
                 _ => {}
             }
         }
@@ -86,7 +88,8 @@ impl EpochRecord {
         Some(record)
     }
 
-    /// Whether the files were restored, and have not been part of an ensemble since.
+    /// Whether the data was restored from a backup, and the server has not joined an ensemble
+    /// since.
     pub(crate) fn is_restored(&self) -> bool {
         self.is_new && self.epoch_starts.is_freshly_restored()
     }
@@ -138,6 +141,7 @@ fn parse_milestone(text: &str) -> Option<Milestone> {
 /// Reads the number in an epoch file: decimal digits, perhaps with a line end.
 pub(crate) fn parse_epoch(bytes: &[u8]) -> Option<i64> {
     let digits = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+    // The largest epoch has ten digits. Signs and leading zeros are rejected.
     let is_number = (1..=10).contains(&digits.len())
         && digits.iter().all(u8::is_ascii_digit)
         && (digits.len() == 1 || digits[0] != b'0');

@@ -31,9 +31,9 @@ pub const TXN_HEADER_BYTES: usize = 32;
 pub const END_OF_RECORD: u8 = b'B';
 /// The type of a transaction that records a failed request.
 pub const ERROR_TYPE: i32 = -1;
-/// The most bytes that the writer leaves without an fsync, and so the longest part of a log that
-/// one power cut can corrupt. Java's own batches (1,000 requests) are far shorter unless they carry
-/// megabytes of data each.
+/// The most bytes that the writer appends without an fsync, and so the longest part of a log that
+/// one power cut can corrupt. ZooKeeper fsyncs after at most 1,000 requests, which stay far below
+/// this limit unless their data is very large.
 pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
 /// The length of one write. A single record that exceeds [`MAX_BATCH_BYTES`] is also fsynced in
@@ -197,6 +197,7 @@ pub fn scan_while(
         end: LogEnd::Clean,
     };
 
+    // The file is too short for a header, or lacks the four-byte magic number.
     if bytes.length() < FILE_HEADER.len() || data_end < 4 || bytes.get(0..4)? != &FILE_HEADER[..4] {
         scan.end = classify_header(bytes, data_end)?;
         return Ok(Some(scan));

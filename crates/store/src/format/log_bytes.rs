@@ -9,7 +9,8 @@ pub const FILE_HEADER: [u8; 16] = *b"ZKLG\x00\x00\x00\x02\x00\x00\x00\x00\x00\x0
 /// The size of the window, which grows for a longer record.
 pub const WINDOW_BYTES: usize = 256 << 10;
 /// The longest record that is buffered before its checksum is verified, and so the most memory that
-/// a corrupt length can cost. It covers 1 MiB of znode data. A longer record is read twice.
+/// a corrupt length field can cost. A record with 1 MiB of znode data fits. A longer record is read
+/// twice: once to verify it, and once to buffer it.
 pub(crate) const MAX_UNVERIFIED_BYTES: usize = (1 << 20) + (64 << 10);
 
 /// The bytes of a log. Ranges lie within [`LogBytes::length`].

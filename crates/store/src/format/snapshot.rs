@@ -36,9 +36,9 @@ pub(crate) const SNAPPY_HEADER: [u8; 16] =
 /// The digest that a snapshot carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotDigest {
-    /// The transaction after which the tree had this digest; 0 if nothing was applied. In Java's
-    /// fuzzy snapshots it may lie above the snapshot's zxid: the digest holds once the log was
-    /// replayed up to there.
+    /// The transaction after which the tree had this digest; 0 if nothing was applied. ZooKeeper
+    /// applies transactions while it writes a (fuzzy) snapshot, so this may be above the snapshot's
+    /// zxid. The digest then matches only once the log is replayed up to here.
     pub zxid: Zxid,
     /// The version of the digest's calculation, 2 today.
     pub version: i32,
@@ -121,7 +121,8 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingE
     Ok(SnapshotFraming { body: FILE_HEADER.len()..bytes.len() - tail, end })
 }
 
-/// The longest end of a snapshot: a digest in binary form, and the terminator before it.
+/// The most final bytes that `find_tail` examines: the terminator of the body, and the longest tail
+/// with a binary digest.
 pub(crate) const END_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES;
 
 /// Finds the tail in `last_bytes`, the final bytes of a snapshot. `sum` is the checksum of all
@@ -157,6 +158,7 @@ pub(crate) fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, FramingErr
     let mut end = SnapshotEnd::default();
     reader.seal()?;
 
+    // If exactly the length of the last-zxid section remains, there is no digest section.
     if !reader.rest.is_empty() && reader.rest.len() != LAST_ZXID_BYTES {
         end.digest = Some(reader.digest()?);
         reader.seal()?;

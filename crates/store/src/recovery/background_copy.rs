@@ -27,7 +27,8 @@ pub(crate) struct BackgroundCopy {
     temporary: PathBuf,
     /// Tells the thread to stop copying.
     is_unwanted: Arc<AtomicBool>,
-    /// Returns the end of the last valid record. `None` once the thread was joined.
+    /// The copying thread, whose result is the offset after the last record that it has copied.
+    /// `None` once the thread was joined.
     thread: Option<JoinHandle<io::Result<usize>>>,
 }
 

@@ -31,7 +31,7 @@ const ACCEPTED_TEMPORARY: &str = "acceptedEpoch.tmp";
 /// Announces an epoch whose transactions are being logged while `currentEpoch` is still lower.
 const CURRENT_TEMPORARY: &str = "currentEpoch.tmp";
 
-/// What a member may claim when it starts.
+/// The epochs and the state of the history with which a starting member may enter an election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Epochs {
     /// The highest promised epoch.
@@ -43,7 +43,8 @@ pub struct Epochs {
     pub standing: Standing,
     /// What is wrong with the files; `None` if they are complete, or simply new.
     pub evidence: Option<Evidence>,
-    /// Logs are missing that only a snapshot can make up for.
+    /// Whether transactions are missing that a DIFF cannot supply, so that the member needs a
+    /// snapshot from the leader.
     pub has_hole: bool,
     /// The last transaction that is known to be committed.
     pub last_committed: Option<Milestone>,
@@ -85,13 +86,16 @@ fn find_hole(logged: &LogSummary, record: &EpochRecord) -> Option<Zxid> {
     logged.lacks(committed).then_some(committed)
 }
 
-/// Returns the record's `utf8_epoch`, unless the logs are another ensemble's, in which a JVM may
-/// have led an epoch with the same number. `accepted` is the content of `acceptedEpoch`, and `mark`
-/// that of the record's last committed zxid in the logs.
+/// Returns the record's `utf8_epoch`, or `None` if the logs were replaced by another ensemble's. In
+/// that ensemble, a JVM with another charset may have led an epoch with the same number. `accepted`
+/// is the content of `acceptedEpoch`. `mark` is the mark that the logs have at the record's last
+/// committed zxid.
 fn valid_utf8_epoch(record: &EpochRecord, accepted: Option<i64>, mark: Mark) -> Option<u32> {
     let recorded_mark = record.last_committed.map_or(Mark::UNKNOWN, |committed| committed.mark);
     let is_replaced = if mark == Mark::UNKNOWN || recorded_mark == Mark::UNKNOWN {
-        // A missing file says nothing about the logs: operators delete it after epoch errors.
+        // Without marks to compare, only an `acceptedEpoch` below the record's shows a replacement.
+        // A missing `acceptedEpoch` does not, because operators delete that file after epoch
+        // errors.
         accepted.is_some_and(|accepted| accepted < record.accepted)
     } else {
         mark != recorded_mark
@@ -125,8 +129,9 @@ fn compare_with_logs(
     }
 }
 
-/// Records the restore point if a new server's history is only a snapshot. Recognising a restore by
-/// its result also covers those by earlier releases, and a snapshot that was copied by hand.
+/// Records the *restore point*, the zxid at which restored data ends, if a new server's history is
+/// only a snapshot. A restore is recognised by this result and not by a marker. That also covers
+/// restores by earlier releases, and a snapshot that was copied in by hand.
 fn note_restore(record: &mut EpochRecord, logged: &LogSummary) {
     let is_only_snapshot = logged.snapshot_zxid > Zxid::ZERO
         && logged.last == Milestone::unmarked(logged.snapshot_zxid);
@@ -327,6 +332,7 @@ impl EpochFiles {
             return Err(hole_error(zxid));
         }
 
+        // The operator has accepted any loss by now, so the lost transaction is forgotten.
         let last_committed = if has_lost_data { None } else { record.last_committed };
         let is_update_optional =
             record.is_new && last_committed == record.last_committed && self.initialize.is_none();
@@ -407,13 +413,13 @@ impl EpochFiles {
         // record, which looks like a restored backup, and the member would count as new.
         self.write_accepted(epoch)?;
 
-        // Only the record needs the lock. It is taken after `acceptedEpoch` is written, so that a
-        // periodic update of the record, which holds the lock, can run during that write.
+        // Only the update of the record needs the lock. Taking it after `acceptedEpoch` is written
+        // means that the periodic update of the record need not wait for that write.
         let _changing = self.lock();
 
-        // The promised epoch usually becomes the current one. Listing it now saves `set_current`
-        // two fsyncs, for which the election would wait. It claims nothing until `currentEpoch`
-        // has that number.
+        // The promised epoch usually becomes the current one, so store it as the record's `next`
+        // now. Otherwise `set_current` would have to write the record, with two fsyncs for which
+        // the election waits. `next` has no effect until `currentEpoch` has that number.
         self.change_record(|record| {
             debug_assert!(epoch >= record.accepted, "epochs-in-order: a promise only grows");
             record.accepted = epoch;
@@ -468,10 +474,11 @@ impl EpochFiles {
         let _changing = self.lock();
         let before = self.record_or_files();
 
-        // The record first lists the new epoch beside the old one. A start drops a `currentEpoch`
-        // that the record does not explain (`vote-epoch-is-proven`), and a crash during the next
-        // write can leave either number. `set_accepted` has listed it, unless this server has
-        // restarted since or follows a leader below its promise.
+        // First store the new epoch as the record's `next`. A crash during the following write can
+        // leave either number in `currentEpoch`, and startup ignores a number that the record does
+        // not list (`vote-epoch-is-proven`). Usually `set_accepted` has stored it already, and
+        // nothing is written. The exceptions are a server that has restarted since, and one that
+        // follows a leader whose epoch is below its promise.
         self.update_record(&EpochRecord { next: epoch, ..before.clone() })?;
         self.write_current(epoch)?;
 
@@ -562,8 +569,9 @@ impl EpochFiles {
         let _changing = self.lock();
         let record = self.record_or_files();
 
-        // Java may have raised `currentEpoch` above the record. The next start would take that for
-        // a catch-up after the restore.
+        // ZooKeeper may have raised `currentEpoch` above the record's epoch, so store the higher
+        // one. Otherwise the next start would conclude from the higher `currentEpoch` that the
+        // member has synced with a leader after the restore, and is no longer new.
         let current = record.current.max(self.record_of_files().current);
         self.write_record(&EpochRecord {
             is_new: true,
@@ -576,8 +584,9 @@ impl EpochFiles {
         })
     }
 
-    /// Removes the restore point of a member that takes a leader's history instead. After a crash
-    /// it would otherwise count as the beginning of that history.
+    /// Removes the restore point (see `note_restore`) before a restored member replaces its data
+    /// with a leader's. Otherwise, after a crash, the restore point would count as the beginning of
+    /// the leader's history.
     pub(crate) fn clear_restore_point(&self) -> io::Result<()> {
         let _changing = self.lock();
         match self.read_record().filter(EpochRecord::is_restored) {

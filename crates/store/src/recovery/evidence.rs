@@ -5,13 +5,13 @@ use oxkeeper_proto::{Standing, Zxid};
 /// Why a member's files cannot be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Evidence {
-    /// Somebody has put other files here.
+    /// The files are not the ones that this member has written; somebody has replaced them.
     #[error("{0}")]
     Foreign(ForeignData),
     /// The directory once had more transactions.
     #[error("{0}")]
     Loss(DataLoss),
-    /// The operator has confirmed a loss.
+    /// Transactions are missing, but the operator has accepted that with the file `initialize`.
     #[error("{0} Accepting the data as it is, because the file `initialize` exists.")]
     AcceptedLoss(DataLoss),
 }

@@ -15,15 +15,15 @@ use oxkeeper_proto::zxid::Zxid;
 use std::io;
 use std::path::PathBuf;
 
-/// The distance in a log between two reports of progress.
+/// `on_progress` is called each time this many bytes of a log have been read.
 const PROGRESS_BYTES: usize = 1 << 20;
 
 /// The part of a log that is replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSegment {
-    /// Index of the file.
+    /// The index of the file in the validated list of logs.
     pub file: usize,
-    /// The offset of the first new record.
+    /// The offset of the first record that is neither covered by the snapshot nor a duplicate.
     pub from: usize,
     /// The end of the last valid record.
     pub to: usize,
@@ -34,15 +34,16 @@ pub struct LogSegment {
 pub struct History {
     /// The last zxid; that of the snapshot if no record follows.
     pub last: Zxid,
-    /// The parts of the files with the records after the snapshot. Repeated records are still
-    /// among them.
+    /// The parts of the logs that hold the records after the snapshot. They may include duplicate
+    /// records, which the replay skips.
     pub pieces: Vec<LogSegment>,
-    /// The first and last zxid of each epoch. None is missing between them.
+    /// The first and last zxid of each epoch after the snapshot. The logs have every zxid within
+    /// each of these ranges.
     pub epochs: Vec<(Zxid, Zxid)>,
     /// The digest of the tree at the snapshot's zxid, if that transaction is in the log and has
     /// one.
     pub digest_at_base: Option<u64>,
-    /// The offsets of some records, some megabytes apart.
+    /// The offsets of records that are a few megabytes apart, for the log index.
     pub(crate) index_entries: Vec<IndexEntry>,
     /// The first transaction of each epoch.
     pub epoch_starts: EpochStarts,
@@ -50,7 +51,8 @@ pub struct History {
     pub last_mark: Mark,
     /// The last file with records.
     pub tail: Option<Tail>,
-    /// A newer snapshot that cannot be read, and whose state the logs do not prove.
+    /// The zxid of an unreadable snapshot that is newer than the loaded one, if it is uncertain
+    /// whether replaying the logs leads to the same state.
     pub corrupt_snapshot: Option<Zxid>,
     /// An incomplete snapshot with a zxid that the logs do not reach. It shows that this server had
     /// later transactions, or was about to get them: a ZooKeeper member leaves such a file when it
@@ -65,7 +67,7 @@ pub struct History {
 /// The end of the last file with records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    /// Index of the file.
+    /// The index of the file in the validated list of logs.
     pub file: usize,
     /// The end of its last valid record.
     pub end: usize,
@@ -77,10 +79,11 @@ pub struct Tail {
     pub(crate) content: LogContent,
 }
 
-/// The outcome of comparing a log's records with its proof of durability.
+/// The result of comparing a log's records with the proof in `oxkeeper.clean`, which names an
+/// offset up to which the log was fsynced, and the hash of the records before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogContent {
-    /// The hash of the records that were read. It matches no proof unless they begin with the
+    /// The hash of the records that were read. It can match the proof only if reading began at the
     /// file's first record.
     pub hash: ContentHash,
     /// The end of the records that are proven to be fsynced.
@@ -131,7 +134,8 @@ pub(crate) fn validate_logs_with_progress(
             validate_log(&mut chain, logs, index, &mut history.notes, on_progress)?;
         let last = chain.last;
 
-        // A crash can leave a log without records. Its name still shows how far the history got.
+        // A crash can leave a log without records. It is removed later, but the zxid in its name
+        // must still continue the history. Otherwise transactions before it are missing.
         if scan.first.is_none() && !is_end_marker_missing {
             history.empty_logs.push(index);
             if !scan.has_header {
@@ -180,7 +184,7 @@ struct ValidRange {
     scan: Scan,
     /// The offset of the first new record.
     from: Option<usize>,
-    /// The end of the last record that counts.
+    /// The end offset of the last accepted record, even if that lacks its end marker.
     end: usize,
     is_end_marker_missing: bool,
     content: LogContent,
@@ -193,7 +197,7 @@ struct RecordValidator<'a> {
     index: usize,
     /// The offset of the first new record.
     from: Option<usize>,
-    /// Why a record, or the end of the log, does not fit.
+    /// Why the log is rejected as corrupt, once a record or the end of the log has been.
     rejection: Option<String>,
     read_error: Option<io::Error>,
 }
@@ -248,7 +252,8 @@ fn validate_log(
             EndVerdict::AcceptWithNote(note) => notes.push(note),
             EndVerdict::KeepUnmarkedRecord(record_end) => {
                 if let Some(record) = known_record_at(&mut bytes, end).map_err(io_error)? {
-                    // No proof covers this record, since its end marker has to be written.
+                    // This record cannot be proven durable, because its end marker has yet to be
+                    // written. So only add it to the hash, and leave `proven_end` as it is.
                     content.hash.add(record.checksum);
                     records.accept(&record);
                 }
@@ -308,7 +313,9 @@ fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> End
                 scan.valid_end,
                 scan.data_end - scan.valid_end
             )),
-            // Java leaves a torn tail in place, and continues in a new log.
+            // ZooKeeper leaves a torn tail in place, and continues in a new log. That is harmless
+            // if the next log continues or overlaps the valid records. If it begins a later epoch,
+            // its zxid cannot show a loss, so no valid record may follow the tear.
             Some(next) if next <= last || next == last.next() => EndVerdict::Accept,
             Some(next) if follows(last, next) && !records_follow => EndVerdict::Accept,
             Some(next) => EndVerdict::Reject(format!(
@@ -330,9 +337,10 @@ fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> End
 
 /// Returns whether logs with these epochs can stand in for an unreadable snapshot at `zxid`.
 ///
-/// That snapshot may have come from a leader and replaced a tail that the logs still have. So the
-/// logs must contain `zxid`, and must either end in its epoch or go from exactly `zxid` to the next
-/// epoch. Records between `zxid` and a later epoch could be such a tail.
+/// The unreadable snapshot may have come from a leader, and may have replaced uncommitted records
+/// that are still in our logs. Such records would lie between `zxid` and the start of a later
+/// epoch. So the logs must contain `zxid`, and must either end in its epoch or go from exactly
+/// `zxid` to the next epoch.
 pub(super) fn covers_snapshot(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
     let Some(position) = position else { return false };
@@ -358,7 +366,8 @@ struct Chain {
     base: Zxid,
     /// The last accepted zxid; `base` until a record is accepted.
     last: Zxid,
-    /// The highest zxid of a record, which may be below `base`.
+    /// The highest zxid of any record read so far. Unlike `last`, it also follows the records that
+    /// the snapshot covers, so that these are indexed too.
     highest: Zxid,
     /// First and last zxid of each epoch.
     epochs: Vec<(Zxid, Zxid)>,
@@ -369,7 +378,8 @@ struct Chain {
     repeated: Option<RepeatCursor>,
 }
 
-/// Where the original of the next repeated record is expected: after that of the previous one.
+/// The position after the original of the last duplicate record. ZooKeeper repeats records in
+/// order, so the original of the next duplicate is probably here.
 struct RepeatCursor {
     /// Index of the file.
     file: usize,
@@ -464,7 +474,8 @@ impl Chain {
         Ok(Accepted::New)
     }
 
-    /// Notes the offset of a record if an entry is due, also where the snapshot covers the log.
+    /// Adds a record to the index if it is far enough from the previous entry of its log. Records
+    /// that the snapshot covers are indexed too; duplicates are not.
     fn index(&mut self, log: Zxid, record: &Record<'_>) {
         if record.zxid <= self.highest {
             return;
@@ -496,6 +507,7 @@ impl Chain {
             return Ok(true);
         }
 
+        // Otherwise scan each log that can hold the original, newest first.
         for (at, file) in
             logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid)
         {

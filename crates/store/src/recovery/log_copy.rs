@@ -8,8 +8,8 @@ use crate::txn_log::reader::LogFile;
 use std::io;
 use std::ops::Range;
 
-/// A log is copied in pieces of this length, each fsynced by itself, since other processes use the
-/// disk, too.
+/// A copy is fsynced after this many bytes, so that it does not delay other users of the disk with
+/// one long fsync.
 const SYNC_INTERVAL_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 /// The size of the largest folio, the unit of the Linux page cache. Eviction drops only whole
@@ -19,8 +19,10 @@ const FOLIO_BYTES: usize = 2 << 20;
 /// Writes a file from front to back.
 struct SequentialWriter<'a> {
     to: &'a dyn DiskFile,
+    /// The file offset at which `buffer` is written next.
     at: u64,
     buffer: Vec<u8>,
+    /// The bytes that were written since the last fsync.
     dirty_bytes: usize,
 }
 

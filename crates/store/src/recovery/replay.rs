@@ -31,7 +31,8 @@ impl Replay {
         }
     }
 
-    /// Returns the zxid of the last record, or the one before the first if there is none.
+    /// Returns the zxid of the last record. Without records, returns the zxid after which they
+    /// would begin.
     pub fn last(&self) -> Zxid {
         self.last
     }
@@ -41,7 +42,7 @@ impl Replay {
         self.segments.iter().map(|segment| (segment.to - segment.from) as u64).sum()
     }
 
-    /// Returns the number of logs that have such records.
+    /// Returns the number of log files that have records to replay.
     pub fn log_count(&self) -> usize {
         self.segments.len()
     }

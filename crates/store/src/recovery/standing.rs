@@ -22,14 +22,16 @@ pub struct StartupFindings {
     pub last: Zxid,
     /// There is neither a log nor a snapshot.
     pub is_empty: bool,
-    /// The operator has put the file `initialize` there, and confirms that these files are all
-    /// there is.
+    /// Whether the file `initialize` exists. With it, the operator confirms that the server should
+    /// use the data as it is, even if some is missing.
     pub is_initialized: bool,
-    /// The operator has set `db.autocreate=true`, so that a new member does not wait.
+    /// Whether the operator has set `db.autocreate=true`. A new member then votes without waiting
+    /// for missing voters.
     pub is_allowed_by_operator: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
-    /// A corrupt snapshot whose state the logs do not prove, until a leader has replaced the data.
+    /// The zxid of an unreadable snapshot, if it is uncertain whether an older snapshot and the
+    /// logs lead to the same state. It is cleared when a leader's snapshot replaces the data.
     pub corrupt_snapshot: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.
     pub missing: Option<Zxid>,
@@ -51,7 +53,7 @@ pub struct EpochNumbers {
     pub current: Option<i64>,
 }
 
-/// What a member may claim.
+/// The result of [`classify`]: the standing and epochs with which a member may enter an election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Classification {
     /// Whether the history is complete, which decides what the member's vote is worth.
@@ -86,8 +88,9 @@ pub fn classify(
     };
     let current = explained.max(epoch_of_last);
 
-    // `epoch-promised-once`: here the safe side is the higher number. Java's promises are only in
-    // the epoch files, and either file may be corrupt, so every sign of an epoch counts.
+    // `epoch-promised-once`: a member must never accept an epoch twice, so for the accepted epoch
+    // the higher number is the safe one. ZooKeeper records its promises only in the epoch files,
+    // and either file may be corrupt. So take the highest epoch that any source shows.
     let accepted = promised.max(epoch_of_last).max(files.current.unwrap_or(0));
 
     let Verdict { standing, evidence, last_committed } = verdict;
@@ -145,8 +148,8 @@ fn classify_standing(
         return Verdict { standing: Standing::New, evidence: None, last_committed };
     }
 
-    // A member promises an epoch before it logs a transaction of it, so these logs were copied
-    // here.
+    // A member accepts an epoch before it logs a transaction of that epoch. Logs with a higher
+    // epoch must therefore have been copied here.
     if epoch_of_last > promised {
         let reason = ForeignData::UnacceptedEpoch(epoch_of_last);
         return Verdict::from_evidence(Evidence::Foreign(reason), last_committed);

@@ -14,8 +14,10 @@ const MAX_ENTRIES: usize = 10_000;
 /// Session log files in memory. A line is decoded only when its session is asked for.
 #[derive(Debug, Default)]
 pub struct SessionLogIndex {
+    /// The content of each added file.
     files: Vec<Vec<u8>>,
-    /// Session, file and offset of each line, sorted.
+    /// One element per line: its session, the index of its file in `files`, and its offset in that
+    /// file. Sorted, so that the lines of a session are adjacent.
     index: Vec<(SessionId, u32, u32)>,
 }
 
@@ -72,7 +74,8 @@ impl SessionLogIndex {
         let mut found: Vec<_> = newest.iter().filter_map(decode).collect();
         found.sort_by_key(|(entry, _)| entry.time_ms);
 
-        // A file may have been added twice.
+        // Remove duplicates, which arise if a file was added twice. Equal entries have the same
+        // time, so each entry is compared only with the earlier ones of that time.
         let mut distinct: Vec<(SessionLogEntry, usize)> = Vec::new();
         for (entry, file) in found {
             let mut same_time =

@@ -6,7 +6,7 @@ use crate::names::{OLD_SESSION_LOG, SESSIONS};
 use std::io;
 use std::path::Path;
 
-/// The first line is never longer.
+/// The most bytes that are read to find a file's first line, which is always shorter.
 const MAX_HEADER_BYTES: usize = 64;
 const COPY_BYTES: u64 = 1 << 20;
 

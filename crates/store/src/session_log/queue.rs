@@ -11,6 +11,8 @@ pub(super) const QUEUE_BYTES: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: Mutex<Waiting>,
+    /// Wakes the writer's thread when there are lines, a flush is requested, or the queue is
+    /// closed.
     filled: Condvar,
 }
 
@@ -19,7 +21,7 @@ struct Waiting {
     lines: Vec<u8>,
     /// The writer's thread sleeps in [`Queue::take`].
     is_writer_idle: bool,
-    /// Somebody waits for [`Queue::is_written`].
+    /// Whether a caller of [`Queue::is_written`] is waiting, so that the writer must not pause.
     is_flush_requested: bool,
     is_closed: bool,
 }
@@ -31,6 +33,7 @@ impl Queue {
         if waiting.lines.len() < QUEUE_BYTES {
             entry.encode(&mut waiting.lines);
         }
+        // Wake the writer if it sleeps. Clearing the flag saves later entries the notification.
         if std::mem::take(&mut waiting.is_writer_idle) {
             drop(waiting);
             self.filled.notify_one();

@@ -15,7 +15,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub const FILE_BYTES: u64 = 8 << 20;
 const HEADER_LINE: &str = "oxkeeper.sessions 1";
 
-/// Appends to the newer file of a directory, and makes it the older one when it is full.
+/// Appends to `oxkeeper.sessions` (the *newer* file). When that is full, renames it to
+/// `oxkeeper.sessions.old` (the *older* file), and begins a new one.
 pub struct Writer {
     disk: DiskRef,
     directory: PathBuf,
@@ -100,6 +101,8 @@ impl Writer {
         let older = self.read(OLD_SESSION_LOG);
         let newer = self.read(SESSIONS);
 
+        // Find the sessions that have connection entries (`begun`) and those that have a disconnect
+        // or close entry (`ended`) in the newer file.
         let mut begun = HashSet::default();
         let mut ended = HashSet::default();
         for entry in entries(&newer) {
@@ -116,7 +119,8 @@ impl Writer {
         let mut carried = HashSet::default();
         let older = entries(&older).map(|entry| (entry, true));
         for (entry, is_older) in older.chain(entries(&newer).map(|entry| (entry, false))) {
-            // Connections may fill only half of the file, which leaves room for their disconnects.
+            // Connection entries may fill two quarters of the new file. Their disconnect entries
+            // may fill it up to three quarters, so there is still room for them.
             let has_room = |quarters| (kept.len() as u64) < self.file_bytes / 4 * quarters;
             match &entry.activity {
                 SessionActivity::Connected(client) | SessionActivity::Identified(client)

@@ -38,7 +38,7 @@ impl<W: Write> SnapshotEncoder<W> {
         Ok(encoder)
     }
 
-    /// Returns the output. The compressor may hold further bytes.
+    /// Returns the underlying writer. The compressor may still hold bytes that it has not received.
     pub fn get_mut(&mut self) -> &mut W {
         match &mut self.compressor {
             Compressor::None(out) => out,
@@ -70,6 +70,7 @@ impl<W: Write> SnapshotEncoder<W> {
         }
     }
 
+    /// Writes a *seal*: the checksum of all bytes so far, and the string "/".
     fn seal(&mut self) -> io::Result<()> {
         let sum = u64::from(self.sum.finish());
         self.write_all(&sum.to_be_bytes())?;

@@ -16,13 +16,14 @@ use std::io::{self, BufRead, Read};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// The most bytes of the sections after the body, also with a digest in text form (version 1).
+/// The most bytes that are read after the body. This is enough for all sections, even with a digest
+/// in text form (version 1).
 const MAX_TAIL_BYTES: usize = 1024;
 /// The size of a reader's chunk. At most four are in flight.
 const CHUNK_BYTES: usize = 512 << 10;
-/// The number of full chunks that wait for their reader.
+/// The most chunks that the read-ahead thread queues for the [`SnapshotReader`].
 const CHUNKS_AHEAD: usize = 3;
-/// The number of decoded pieces that wait for their reader.
+/// The most decoded pieces that the decoding thread queues for the caller.
 const PIECES_AHEAD: usize = 4;
 /// The size below which a thread that reads ahead costs more than it saves.
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
@@ -99,7 +100,8 @@ pub struct SnapshotReader {
     position: usize,
     /// The Adler-32 of all bytes before the chunk.
     sum_before: u32,
-    /// The version and database id, which the checksum covers and nobody checks.
+    /// The version and database id from the header. Their values are not checked, but the checksum
+    /// covers them.
     version_and_db_id: [u8; 12],
 }
 
@@ -244,6 +246,7 @@ impl SnapshotReader {
 impl BufRead for SnapshotReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.position == self.chunk.len() {
+            // Add the consumed chunk to the checksum. A read-ahead thread does that itself.
             if matches!(self.feed, Feed::Inline(_)) {
                 self.sum_before = self.sum();
             }

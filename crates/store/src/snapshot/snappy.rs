@@ -9,6 +9,7 @@ const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 /// snappy-java writes blocks of 32 KiB.
 const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
+/// Compresses its input in blocks. The caller writes the stream's header.
 pub(super) struct SnappyWriter<W> {
     pub out: W,
     block: Vec<u8>,
@@ -53,10 +54,12 @@ impl<W: Write> SnappyWriter<W> {
     }
 }
 
+/// Decompresses a stream, one block at a time.
 pub(super) struct SnappyReader<R> {
     bytes: R,
     compressed: Vec<u8>,
     block: Vec<u8>,
+    /// The number of bytes of `block` that were already returned.
     position: usize,
     has_read_header: bool,
 }

@@ -81,9 +81,9 @@ impl SnapshotWriter {
         writer.log_space = Some((log.unwrap_or_else(|| writer.file.clone()), bytes));
     }
 
-    /// Ends the body, whose terminator was written, writes the sections asked for, and makes the
-    /// file durable under its name. Java readers with default settings want both sections, neither,
-    /// or the digest only.
+    /// Finishes the snapshot after the caller has written the body and its terminator. Writes the
+    /// sections in `end`, and makes the file durable under its final name. ZooKeeper with default
+    /// settings can read a snapshot with both sections, with neither, or with only the digest.
     pub fn finish(self, end: SnapshotEnd) -> io::Result<SnapshotFile> {
         self.finish_throttled(end, &mut || Ok(()))
     }
@@ -108,8 +108,9 @@ impl SnapshotWriter {
         self.publish(size_bytes)
     }
 
-    /// Makes the file durable under its name, and leaves it in the page cache for a caller that
-    /// loads it next. The purge reads it back before it relies on it.
+    /// Makes the file durable under its final name without reading it back from the disk. It thus
+    /// stays in the page cache, for a caller that loads it next. The purge verifies the file before
+    /// it removes older snapshots.
     pub fn finish_unverified(mut self) -> io::Result<()> {
         let size_bytes = self.sync(SnapshotEnd::default())?;
         self.publish(size_bytes).map(drop)
@@ -208,6 +209,7 @@ impl FileWriter {
 impl Write for FileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(WRITE_BUFFER_BYTES - self.buffer.len());
+        // A whole buffer's worth of bytes is written directly, without a copy.
         if taken == WRITE_BUFFER_BYTES {
             self.write_to_file(&bytes[..taken])?;
         } else {

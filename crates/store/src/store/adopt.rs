@@ -34,10 +34,11 @@ use std::path::{Path, PathBuf};
 /// loads a snapshot with such a name.
 const ADOPTED: &str = ".adopted";
 
-/// The label of an old history that ends no later than the new one, whose last zxid follows.
+/// The label prefix for an old history that ends no later than the new one. The last zxid of the
+/// new history follows the prefix. The purge may remove such files.
 const REPLACED: &str = "replaced-";
-/// The label of an old history that ends later than the new one, or that an operator has given up.
-/// Only an operator removes its files.
+/// The label prefix for an old history that ends later than the new one, or that an operator has
+/// replaced by a restore. The purge never removes such files.
 const GIVEN_UP: &str = "given-up-";
 
 impl Store {
@@ -310,6 +311,8 @@ impl<'a> Files<'a> {
     /// have acknowledged those writes, so its history counts and the plan is void.
     fn is_continued_by_zookeeper(&self, plan: &Plan) -> bool {
         let Some(old) = &plan.old else { return false };
+        // The new snapshot does not have its final name yet, so no new log is visible. Any visible
+        // file that the plan does not list is ZooKeeper's.
         if self.snapshot.is_some() {
             return self.history.iter().any(|file| !old.contains(&file.name));
         }

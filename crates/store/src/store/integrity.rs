@@ -46,7 +46,7 @@ impl Corruption {
     }
 }
 
-/// The role of a file that startup needs. A snapshot or log has the zxid in its name.
+/// The role of a file that startup needs. For a snapshot or log, the field is the zxid in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Directory,
@@ -102,7 +102,8 @@ impl Store {
         let mut found = Vec::new();
         let mut earlier = unpoisoned(self.inventory.last_found.lock());
         for (part, path, is_intact) in self.inventory.needed_files() {
-            // A permission error must not hide a loss that is already known.
+            // After a permission error the file's state is unknown. Keep what the previous check
+            // found for it, so that the error does not hide a loss that is already known.
             if is_intact.as_ref().is_err_and(is_permission_denied) {
                 found.extend(earlier.iter().find(|corruption| corruption.part == part).cloned());
             }

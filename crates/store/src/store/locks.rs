@@ -31,10 +31,12 @@ fn newest_log(directory: &Path) -> Option<PathBuf> {
 
 fn has_writer(log: &Path) -> bool {
     let Ok(file) = File::open(log) else { return false };
-    // The writer of a hard-linked log may be using another directory, of which this is a copy.
+    // Ignore a log with several hard links. This directory may be a hard-linked copy, and the
+    // writer may be running in the original directory.
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 1) && is_open_for_writing(&file)
 }
 
+/// The locks on the `version-2` directories of a server, held until this value is dropped.
 pub(super) struct DirectoryLocks(Vec<LockedDirectory>);
 
 struct LockedDirectory {

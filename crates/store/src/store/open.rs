@@ -45,9 +45,10 @@ pub struct Opened<T> {
     /// Whether a first snapshot must be written before anything else, because the database is empty
     /// or its logs were trusted without a snapshot. Neither server starts without one.
     pub needs_snapshot: bool,
-    /// Whether the log has another digest at the snapshot's zxid than the snapshot, or the
-    /// snapshot's digest is of an earlier zxid. Then the snapshot may belong to another history, or
-    /// a start has changed the tree without a transaction.
+    /// Whether the snapshot's digest disagrees with the log: the log has a different digest at the
+    /// snapshot's zxid, or the snapshot's digest is for an earlier zxid. Either the snapshot
+    /// belongs to another history, or an earlier startup changed the tree without a transaction.
+    /// The caller must find out which.
     pub is_snapshot_suspect: bool,
     /// Messages for the server's log.
     pub notes: Vec<String>,
@@ -68,9 +69,9 @@ impl Store {
         Self::open_excluding(disk, directories, options, &[], &LogHandoff::default(), load)
     }
 
-    /// Does the same as [`Store::open`] without these snapshots, which belong to another history.
-    /// The log must prove the state without them, as without corrupt ones. After a reload,
-    /// `handoff` is the previous process's [`Store::log_handoff`].
+    /// Does the same as [`Store::open`], but treats the snapshots named in `foreign` as corrupt,
+    /// because they belong to another history. An older snapshot and the logs must then reach their
+    /// zxids. After a reload, `handoff` is the previous process's [`Store::log_handoff`].
     pub fn open_excluding<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
@@ -121,7 +122,8 @@ impl Store {
         held.remember_state_files(false);
         clean_up_after_crash(disk, directories)?;
 
-        // `EpochFiles::load` removes this file, once the records have made its effect durable.
+        // `EpochFiles::load` removes this file later, once `oxkeeper.epochs` and `oxkeeper.logdir`
+        // durably reflect the operator's confirmation.
         let initialize = directories.log.join(INITIALIZE);
         let is_initialized =
             disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
@@ -299,6 +301,7 @@ fn make_directories(
     directories: &Directories,
     options: &OpenOptions,
 ) -> Result<(), OpenError> {
+    // The second element is the directory's name in error messages.
     let mut wanted = vec![(directories.logs(), "data"), (directories.snapshots(), "snap")];
     wanted.dedup_by(|(first, _), (second, _)| first == second);
 

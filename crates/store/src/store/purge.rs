@@ -36,8 +36,9 @@ impl Store {
         self.set_base_snapshot(&file.name);
     }
 
-    /// Returns a snapshot that [`Store::purge`] would have to verify. To avoid a long lock, verify
-    /// it before and report the result.
+    /// Returns the next snapshot that [`Store::purge`] would have to verify. Verification is slow,
+    /// so the caller can do it without holding the store's lock, and then pass the result to
+    /// [`Store::record_verification`].
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -92,6 +93,7 @@ impl Store {
             let key = (entry.name.clone(), entry.size);
             match self.verified_snapshots.get(&key) {
                 Some(Some(true)) => retained.push(*zxid),
+                // A corrupt or unreadable snapshot does not count towards `retain`.
                 Some(_) => {}
                 None => {
                     return Err(UnverifiedSnapshot {
@@ -105,9 +107,10 @@ impl Store {
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
-    /// ones need. Returns the removed files. Only intact snapshots count, and a corrupt one stays
-    /// if it is newer than the oldest that stays. A replaced history is removed once the new one
-    /// has as many snapshots.
+    /// ones need. Returns the removed files. Only intact snapshots count towards `retain`. A
+    /// corrupt one is kept if it is newer than the oldest retained snapshot. Files that were set
+    /// aside for a leader's snapshot are removed once every retained snapshot is newer than that
+    /// replacement.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {
         let obsolete = self.obsolete(retain)?;
         for path in &obsolete.files {
@@ -128,7 +131,8 @@ impl Store {
         let snapshots = self.directories.snapshots();
         let found = self.snapshots()?;
         let oldest_retained = self.oldest_retained(&found, retain);
-        // The next purge tries the unreadable ones again.
+        // Forget the verifications that a temporary error has prevented, so that the next purge
+        // repeats them.
         self.verified_snapshots.retain(|_, is_intact| is_intact.is_some());
         let Ok(Some(oldest_retained)) = oldest_retained else {
             return Ok(ObsoleteFiles::default());

@@ -17,11 +17,13 @@ const MAX_UNINDEXED_BYTES: u64 = 256 << 20;
 type NamedLog = (Zxid, String);
 
 impl Store {
-    /// Lists the logs, and finds the first one after `base` that is known and no longer there.
+    /// Lists the log files. Also returns the first zxid of a log that is needed after `base` and
+    /// was lost, if there is one.
     fn logs_and_lost(&self, base: Zxid) -> io::Result<(Vec<NamedLog>, Option<Zxid>)> {
-        // The index is asked first. The writer of the log runs meanwhile, and creates a file before
-        // it tells the index. In the other order, a log that begins between the two steps would be
-        // known and not listed, and so pass for lost.
+        // Read the index before listing the directory. The log writer runs concurrently, and
+        // creates a file before it adds it to the index. In the other order, a log that is created
+        // between the two steps would be in the index but not in the listing, and would be reported
+        // as lost.
         let known = self.inventory.logs.needed_after(base);
         let logs = self.logs()?;
         let lost =
@@ -29,8 +31,9 @@ impl Store {
         Ok((logs, lost.or(self.inventory.gap_after(base))))
     }
 
-    /// Returns the transactions after a zxid, those that are not fsynced included. They are
-    /// checked here and read again later, also if a purge removes the files meanwhile.
+    /// Returns the transactions after a zxid, including those that are not fsynced yet. They are
+    /// validated here, and read again when the [`Replay`] is iterated. It keeps the files open, so
+    /// a purge in between does no harm.
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
         let files = self.open_logs(after)?;
         let history = recovery::validate_logs(after, &files)?;
@@ -59,9 +62,10 @@ impl Store {
     /// Finds the last logged zxid that is not above `peer`, and returns it with the transactions
     /// after it. `None` if the logs do not reach back so far without a hole.
     ///
-    /// A hole can be hidden. The tree may be ahead of the log when others have made the quorum, and
-    /// a power cut can then leave a snapshot with transactions that the log never got. So the log
-    /// must also have the zxid of each snapshot on the way.
+    /// The zxids in the logs do not reveal every hole. If other servers formed the quorum, the tree
+    /// may be ahead of this server's log, and a power cut can then leave a snapshot with
+    /// transactions that the log never got. So the logs must also contain the zxid of each snapshot
+    /// in the returned range.
     ///
     /// The transactions may include some that are not fsynced or not committed. The caller knows
     /// how far to go.
@@ -120,8 +124,8 @@ impl Store {
         Ok((!has_hole).then_some((after, replay)))
     }
 
-    /// Returns whether the logs reach back to a zxid. Otherwise a received snapshot may be all
-    /// there is up to it.
+    /// Returns whether a log begins at or before a zxid. If none does, the server has the history
+    /// up to that zxid only as a snapshot, such as one from a leader.
     pub fn is_logged(&self, zxid: Zxid) -> io::Result<bool> {
         Ok(self.logs()?.iter().any(|(first, _)| *first <= zxid))
     }

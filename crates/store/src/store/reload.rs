@@ -11,14 +11,15 @@ use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::Zxid;
 use std::io;
 
-/// The log after the newest snapshot.
+/// The amount of log that a new process would have to replay after the newest snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplaySize {
     /// The number of transactions.
     pub txns: u64,
     /// Their length.
     pub bytes: u64,
-    /// The length of the records before them in the same file. Only a [`LogHandoff`] skips these.
+    /// The length of the records in these files that the snapshot already covers. Recovery reads
+    /// them too, unless it gets a [`LogHandoff`].
     pub covered_bytes: u64,
 }
 
@@ -53,7 +54,8 @@ impl Store {
         Ok(end as u64)
     }
 
-    /// Makes a snapshot fail rather than leave the log less free space than this.
+    /// Makes the snapshot of `writer` fail if it would leave fewer than `bytes` free on the file
+    /// system of the transaction log.
     pub fn reserve_log_space(&self, writer: &mut SnapshotWriter, bytes: u64) {
         let newest = self.inventory.logs.newest().map(|log| self.log_path(log.first));
         let log = newest.and_then(|path| self.disk.open(&path, OpenMode::Read).ok());

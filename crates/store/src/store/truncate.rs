@@ -50,7 +50,8 @@ impl Store {
         let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
         let log_error = |error| OpenError::Io(logs.clone(), error);
 
-        // `oxkeeper.logdir` must not name a log that is removed below, or a start would miss it.
+        // Update `oxkeeper.logdir` first. If it named a log that is removed below, the next start
+        // would report that log as lost.
         let kept = self.logs().map_err(log_error)?.into_iter().map(|(first, _)| first);
         let newest = kept.filter(|first| *first <= to.zxid).max();
         self.log_directory()
@@ -74,9 +75,9 @@ impl Store {
             self.disk.sync_directory(&logs).map_err(log_error)?;
         }
 
-        // 3. Shorten the last log, which would also have left a hole while later logs existed. The
-        // new length must be durable before the leader's transactions go into a new file, or a
-        // power cut would bring the old tail back in front of them.
+        // 3. Shorten the last remaining log. This comes after step 2, because it would leave a hole
+        // while later logs exist. The new length must be durable before the leader's transactions
+        // go into a new file, or a power cut would bring the old tail back in front of them.
         self.inventory.logs.truncate_after(to.zxid);
         if let Some(LastRecord { log, end, .. }) = last_record {
             let file = self.disk.open(&logs.join(&log), OpenMode::ReadWrite).map_err(log_error)?;
@@ -123,7 +124,7 @@ impl Store {
         earlier.sort();
 
         // The remaining history needs an intact snapshot to start from. The leader is waiting, so
-        // verification stops at the first one.
+        // verify the snapshots from the newest on, and stop at the first intact one.
         let is_intact = |name: &str| snapshot::verify(&self.disk, &directory.join(name)).is_ok();
         let Some((base_zxid, base)) = earlier.into_iter().rfind(|(_, name)| is_intact(name)) else {
             return refuse("there is no snapshot at or before that zxid");
@@ -142,7 +143,8 @@ impl Store {
             None => None,
         };
 
-        // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
+        // `common-prefix-decides`, `one-history`: truncate only to a transaction that the leader
+        // has too. The same zxid is not enough; the marks (header hashes) must not differ.
         match &last_record {
             None if base_zxid != zxid => refuse("the log does not contain that zxid"),
             Some(record) if record.mark.differs(to.mark) => {

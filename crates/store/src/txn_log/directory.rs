@@ -8,7 +8,8 @@
 //!
 //! The log directory is recognised by a log that must be in it, and not by its path. So both
 //! directories can be moved, copied or mounted elsewhere, and the logs can be moved by hand. The
-//! paths in the record are for advice. A server with one directory needs no record, and has none.
+//! paths in the record are used only to advise the operator. A server with one directory needs no
+//! record, and has none.
 //!
 //! The record is one file that is replaced atomically, and it never claims more than is durable: it
 //! names a log after that log's fsync, and stops naming it before the log is removed.
@@ -30,7 +31,7 @@ const HEADER_LINE: &str = "oxkeeper.logdir 1";
 /// The content of `oxkeeper.logdir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirectoryRecord {
-    /// The absolute paths that its writer had for the directories.
+    /// The absolute paths of `dataDir` and `dataLogDir` when the record was written.
     pub directories: Directories,
     /// What the log directory held.
     pub logs: LogState,
@@ -39,11 +40,12 @@ pub struct LogDirectoryRecord {
 /// What a log directory held when the record was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
-    /// No log that is known to stay.
+    /// The record names no log, so no particular log is required.
     None,
-    /// The log with this first zxid, and a server was writing. It may have got arbitrarily far.
+    /// The log with this first zxid existed, and a server was appending. The history may have grown
+    /// by any amount since.
     Open(Zxid),
-    /// The log `newest`, and the history ended with `end`.
+    /// The log `newest` existed, no server was appending, and the history ended with `end`.
     Closed {
         /// The zxid in the name of the log.
         newest: Zxid,
@@ -127,8 +129,8 @@ impl LogDirectoryRecord {
     }
 }
 
-/// Why a log directory is not the one that belongs to a data directory. Its text is the cause; the
-/// remedy depends on who asks.
+/// Why a log directory is not the one that belongs to a data directory. Its `Display` text gives
+/// only the cause, because a start, a backup and a restore need different remedies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mismatch {
     /// A log that the server has written is not there.
@@ -140,15 +142,17 @@ pub enum Mismatch {
         /// The `dataLogDir` to which it was written.
         written_to: PathBuf,
     },
-    /// There is no log at all, and `oxkeeper.epochs` knows a transaction after the snapshots. This
-    /// is all the evidence in a directory of Oxkeeper 0.1.0.
+    /// There is no log at all, although `oxkeeper.epochs` names a committed transaction after the
+    /// newest snapshot. This detects the loss without `oxkeeper.logdir`, which Oxkeeper 0.1.0 did
+    /// not write.
     Empty {
         /// The directory in which logs were sought.
         directory: PathBuf,
         /// That transaction.
         reached: Zxid,
     },
-    /// A log from before a restore continues the restored snapshot.
+    /// A log from before a restore has transactions after the restored snapshot. Replaying them
+    /// would undo the restore.
     Old {
         /// The log.
         log: PathBuf,
@@ -204,7 +208,7 @@ impl Mismatch {
     }
 }
 
-/// The record of a data directory, and the log directory that was named with it.
+/// Reads, checks and updates `oxkeeper.logdir` for one pair of `dataDir` and `dataLogDir`.
 #[derive(Clone)]
 pub struct LogDirectory {
     disk: DiskRef,
@@ -336,8 +340,9 @@ impl LogDirectory {
         outcome.is_ok()
     }
 
-    /// Updates the record when the log that it names may be removed. On a full disk the record is
-    /// removed instead, because the old one would stop the next start.
+    /// Updates the record when the log that it names may be removed. If the disk is too full for
+    /// that, removes the record instead. The old record would make the next start report that log
+    /// as lost.
     pub(crate) fn record_removed_logs(&self, logs: LogState) -> io::Result<()> {
         match self.store(logs) {
             Err(error) if crate::disk::is_no_space(&error) => self.remove(),
@@ -348,6 +353,7 @@ impl LogDirectory {
     /// Records the logs with which a start continues, and the last zxid of its history.
     pub(crate) fn record_at_startup(&self, logs: &[Zxid], end: Zxid) -> io::Result<()> {
         let new = LogState::closed(logs.iter().max().copied(), end);
+        // If the old record is no longer true, a failed update must not be ignored.
         let is_outdated = self.record().is_some_and(|record| match record.logs {
             LogState::Restored { .. } => true,
             recorded => recorded.newest().is_some_and(|newest| !logs.contains(&newest)),
@@ -360,8 +366,10 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Returns the log with the first transaction after a restored snapshot, if it is from before
-    /// the restore. Otherwise Java or Oxkeeper 0.1.0 has continued the restored state.
+    /// Finds the log with the first transaction after the restored snapshot, and returns its path
+    /// if it predates the restore at `time_ms` (milliseconds since 1970). A newer log is
+    /// legitimate: ZooKeeper or Oxkeeper 0.1.0 has run on the restored data, and neither updates
+    /// the record.
     fn old_log(&self, logs: &[Zxid], restored: Zxid, time_ms: i64) -> io::Result<Option<PathBuf>> {
         let directory = self.directories.logs();
         let first = logs.iter().rposition(|log| *log <= restored).unwrap_or(0);
@@ -374,8 +382,9 @@ impl LogDirectory {
                 }
             })?;
 
-            // Every server begins a new log when it starts. So a log that spans the snapshot is
-            // old whatever the clocks say.
+            // Every server begins a new log when it starts. A log that begins at or before the
+            // restored zxid and continues after it therefore predates the restore, whatever its
+            // timestamps say. For any other log, the timestamp decides.
             if let Some(next_ms) = next_ms {
                 return Ok((*log <= restored || next_ms < time_ms).then(|| directory.join(name)));
             }

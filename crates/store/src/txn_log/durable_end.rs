@@ -1,7 +1,8 @@
 //! Tracks how far the newest log is durable, and stores that in `oxkeeper.clean`.
 //!
-//! The log writer only updates memory after an fsync. Other threads write the file, so it lags,
-//! which is safe: a start rewrites whatever it does not cover.
+//! After an fsync, the log writer only updates the value in memory. Other threads write the file
+//! later, so it may name an earlier offset. That is safe, because startup rewrites all records
+//! after the offset in the file.
 //!
 //! The file holds a *proof* while the log is open, and a *clean marker* once it is closed.
 //! `format/clean_marker.rs` defines both.
@@ -80,7 +81,8 @@ impl DurableEnd {
         let temporary =
             self.directory.join(format!("{}{}", names::TEMPORARY_PREFIX, names::CLEAN_MARKER));
 
-        // The directory needs no fsync, because the previous proof stays true.
+        // The directory needs no fsync. If a power cut undoes the rename, the previous proof comes
+        // back, which is still true.
         let written =
             write_durably(&self.disk, &temporary, |to| to.write_all_at(text.as_bytes(), 0))
                 .and_then(|()| {

@@ -15,9 +15,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The distance between two indexed records of a log.
 const STEP_BYTES: u64 = 4 << 20;
-/// Enough for 16 GiB of log. It also bounds the lists of logs and of epochs.
+/// The most index entries, which is enough for 16 GiB of log. The lists of logs and of epoch ends
+/// have the same limit.
 const MAX_ENTRIES: usize = 4096;
-/// Bounds the descriptors from which removed logs can be copied back.
+/// Only this many of the newest logs keep an open descriptor, from which they can be copied back if
+/// they are deleted.
 const MAX_KEPT_LOGS: usize = 16;
 
 /// The beginning of a record.
@@ -31,7 +33,7 @@ pub(crate) struct IndexEntry {
     pub offset: u64,
 }
 
-/// All lists are in the order of zxids.
+/// The state that the clones of a [`LogIndex`] share. All lists are in the order of zxids.
 #[derive(Debug, Default)]
 struct IndexState {
     index_entries: VecDeque<IndexEntry>,
@@ -89,12 +91,13 @@ impl LogIndex {
         ends.map(|end| end.0.abs_diff(base.max(Zxid::new(end.epoch(), 0)).0)).sum()
     }
 
-    /// Notes a log before its file exists, so that the file is never taken for somebody else's.
+    /// Registers a log before its file is created, so that a concurrent integrity check does not
+    /// take the file for a foreign one.
     pub(crate) fn announce(&self, log: Zxid) {
         self.lock().announced = Some(log);
     }
 
-    /// Notes a log after all others.
+    /// Adds a log as the newest one. It replaces the previous newest if that has the same name.
     pub(crate) fn begin_log(&self, log: KnownLog) {
         let state = &mut *self.lock();
         if state.logs.back().is_some_and(|newest| newest.first == log.first) {
@@ -124,6 +127,7 @@ impl LogIndex {
         self.lock().is_logdir_update_requested = true;
     }
 
+    /// Returns and clears the request of [`Self::request_logdir_update`].
     pub(crate) fn take_logdir_request(&self) -> bool {
         std::mem::take(&mut self.lock().is_logdir_update_requested)
     }
@@ -137,7 +141,8 @@ impl LogIndex {
         let unneeded = state.logs.iter_mut().filter(|log| is_unneeded(log));
         let files: Vec<_> = unneeded.filter_map(|log| log.kept_file.take()).collect();
 
-        // Closing a removed file frees its space, for which the log writer must not wait.
+        // Release the lock before closing the files. Closing a deleted file frees its blocks, which
+        // can be slow, and the log writer needs the lock.
         drop(state);
         drop(files);
     }
@@ -169,7 +174,8 @@ impl LogIndex {
         logs.range(from..).filter(|log| !log.is_covered_by(base)).cloned().collect()
     }
 
-    /// Returns the logs that a start from a snapshot at `base` opens, judging by their names.
+    /// Returns the logs that a start from a snapshot at `base` opens. Startup selects them by name,
+    /// so unlike [`Self::needed_after`] this includes logs that the snapshot covers entirely.
     pub(crate) fn opened_after(&self, base: Zxid) -> Vec<KnownLog> {
         let logs = &self.lock().logs;
         let from = first_needed_log_index(logs.iter().map(|log| log.first), base);
@@ -184,7 +190,8 @@ impl LogIndex {
         self.lock().logs.iter().rfind(|log| log.first == first).cloned()
     }
 
-    /// Returns whether a log is known, is being created, or is too old to be remembered.
+    /// Returns whether the log with this first zxid may be this server's own: it is in the list, is
+    /// being created, or is older than everything in a full list.
     pub(crate) fn may_own(&self, first: Zxid) -> bool {
         let IndexState { logs, announced, .. } = &*self.lock();
         *announced == Some(first)

@@ -11,7 +11,8 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-/// A log of the history. Of old logs only the name is known.
+/// What this process knows of one log file. For a log that was not needed at startup, that is only
+/// `first`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownLog {
     /// The zxid in its name.
@@ -65,7 +66,8 @@ impl KnownLog {
         let writer = self.writer.as_ref().and_then(Weak::upgrade);
         let file = match (disk.open(path, OpenMode::Read), &writer) {
             (Ok(file), _) => file,
-            // Our own descriptor needs no permission, and can still prove a loss.
+            // The path cannot be opened, but the writer's descriptor needs no permission. Use it to
+            // detect a loss. If it shows none, the state is unknown, and the error is returned.
             (Err(error), Some(writer)) if is_permission_denied(&error) => {
                 let is_lost = writer.is_unlinked() || !self.is_complete(&**writer)?;
                 return if is_lost { Ok(false) } else { Err(error) };
@@ -73,7 +75,8 @@ impl KnownLog {
             (Err(error), _) => return Err(error),
         };
 
-        // A copy will not do for the open log, because appends go to the original.
+        // The open log must still be the same inode. If it was replaced by a copy, the writer's
+        // appends go to the unlinked original.
         if writer.is_some()
             && let Some(known) = self.identity
             && disk.identity(path)?.inode != known.inode

@@ -18,8 +18,9 @@ const CHUNK_BYTES: usize = 512 << 10;
 const CHUNKS_AHEAD: usize = 3;
 /// The length below which a thread costs more than it saves.
 const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
-/// The longest range that is put together from chunks. A longer one may come from a corrupt length,
-/// and is left to the window, which checks the sum before it holds the record.
+/// The longest range that is joined from chunks. A longer one may come from a corrupt length field.
+/// It is read through the window instead, which can compute its checksum without buffering all of
+/// it.
 const MAX_JOINED_BYTES: usize = 4 << 20;
 
 /// The bytes of a log, which a thread reads ahead; see [`LogFile::bytes_with_read_ahead`]. A range
@@ -45,8 +46,8 @@ struct Feed {
 }
 
 impl LogFile {
-    /// Returns its bytes for one pass from its first record on. A thread reads a long log ahead,
-    /// with up to 3 MiB.
+    /// Returns the log's bytes for one sequential pass from its first record. If the log is long, a
+    /// thread reads ahead, using up to 3 MiB of buffers.
     pub fn bytes_with_read_ahead(&self) -> LogReadAhead {
         LogReadAhead::new(self.file.clone(), self.bytes())
     }
@@ -102,7 +103,8 @@ impl LogReadAhead {
         }
     }
 
-    /// Returns false if the file has become shorter since it was opened.
+    /// Replaces `chunk` with the next one from the thread. Returns false if there is none, which
+    /// happens if the file has become shorter since it was opened.
     fn next_chunk(&mut self) -> io::Result<bool> {
         let Some(Feed { full, used }) = &self.feed else { return Ok(false) };
         let Ok(next) = full.recv() else { return Ok(false) };

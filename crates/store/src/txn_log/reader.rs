@@ -20,9 +20,12 @@ pub struct LogFile {
     /// The zxid in its name.
     pub zxid: Zxid,
     pub(crate) file: FileRef,
-    /// A proof of durability that names this file, but has yet to be compared with its content.
+    /// The proof from `oxkeeper.clean` of how far this file was fsynced. Recovery must still
+    /// compare its hash with the records.
     pub(crate) proof: Option<SyncProof>,
+    /// The offset at which reading ends.
     length: usize,
+    /// The offset of the first record to read.
     begin: usize,
 }
 
@@ -38,8 +41,9 @@ impl LogFile {
         Self::new(disk.open(&directory.join(name), OpenMode::Read)?, name)
     }
 
-    /// Opens the log that begins with `zxid` under any name, such as that of one set aside. It is
-    /// for readers of many logs, and leaves out Java's padding.
+    /// Opens the log that begins with `zxid` under any name, such as that of a log that was set
+    /// aside. Unlike [`Self::open`], it excludes the block of zeros with which ZooKeeper ends its
+    /// padding. That saves a reader of many logs from searching the padding of each.
     pub fn open_as(disk: &DiskRef, directory: &Path, name: &str, zxid: Zxid) -> io::Result<Self> {
         let file = disk.open(&directory.join(name), OpenMode::Read)?;
         let length = end_before_padding(&*file)? as usize;
@@ -71,7 +75,8 @@ impl LogFile {
         Self { begin: offset.map_or(self.begin, |offset| offset as usize), ..self }
     }
 
-    /// Attaches a proof if it names this file, and the file may be repaired in place.
+    /// Attaches a proof if it names this file. With a proof, recovery repairs the log in place. So
+    /// it is not attached to a read-only or hard-linked file, which may be somebody's backup.
     pub(crate) fn with_proof(self, proof: Option<SyncProof>) -> Self {
         let proof = proof.filter(|proof| {
             proof.log == self.zxid
@@ -102,7 +107,7 @@ pub struct LogWindow {
     file: FileRef,
     length: usize,
     begin: usize,
-    /// The offset of the window.
+    /// The file offset of the first byte in `window`.
     start: usize,
     window: Vec<u8>,
     /// The buffer for ranges outside the window.
@@ -147,6 +152,7 @@ impl LogWindow {
         let length = range.end.max((range.start + WINDOW_BYTES).min(self.length)) - self.start;
         self.window.reserve_exact(length.saturating_sub(self.window.len()));
         self.window.resize(length, 0);
+        // Free the memory of an unusually long record once the window has moved past it.
         self.window.shrink_to(MAX_UNVERIFIED_BYTES);
         fill(&self.file, &mut self.window[kept_bytes..], self.start + kept_bytes)
             .inspect_err(|_| self.window.clear())

@@ -40,7 +40,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use zero_ahead::{FillState, NextFile};
 
-/// Zeros written into a new file together with its first records.
+/// A new file is filled with zeros up to a multiple of this size, in the same write as its first
+/// records.
 const FIRST_CHUNK_BYTES: u64 = 64 << 10;
 
 /// The options of a log.
@@ -48,8 +49,8 @@ const FIRST_CHUNK_BYTES: u64 = 64 << 10;
 pub struct LogOptions {
     /// `preAllocSize` in bytes; 0 or less for no padding.
     pub pre_alloc_bytes: i64,
-    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after an fsync, padding included, is
-    /// followed by another.
+    /// `txnLogSizeLimitInKb` in bytes. If the file is longer after an fsync, padding included, the
+    /// next append begins a new file.
     pub size_limit_bytes: Option<u64>,
     /// `forceSync`: whether [`TxnLog::sync`] fsyncs. A roll always does.
     pub force_sync: bool,
@@ -163,16 +164,18 @@ pub struct TxnLog {
     last_durable: Option<Zxid>,
     /// The length of all logs but the current one.
     earlier_bytes: u64,
+    /// The reusable buffer in which a batch is encoded.
     buffer: Vec<u8>,
     /// Why the log is in doubt. The helper thread sets it, too.
     failed: Arc<OnceLock<String>>,
     /// Whether the reserve file, `oxkeeper.reserve`, is known to exist.
     has_reserve: bool,
     index: LogIndex,
-    /// The prefix of its file names, which only a staged history has.
+    /// The prefix of the log's file names. It is empty except for a staged log.
     prefix: &'static str,
     /// The state of the file that the helper thread prepares for the next roll.
     next: Arc<Mutex<NextFile>>,
+    /// The recent batch sizes, which decide whether zeros are written ahead.
     load: WriteLoad,
     /// `oxkeeper.logdir`, if the logs have a directory of their own.
     log_directory: Option<LogDirectory>,
@@ -185,6 +188,8 @@ pub struct TxnLog {
 struct OpenLog {
     file: FileRef,
     path: PathBuf,
+    /// The file's id, for the proof in `oxkeeper.clean`. `None` for a staged log, or if the file
+    /// system has no birth times.
     id: Option<FileId>,
     /// The hash of the records before `position`.
     hash: ContentHash,
@@ -196,7 +201,8 @@ struct OpenLog {
     position: u64,
     /// The end of the records that [`TxnLog::sync`] has reported.
     durable_position: u64,
-    /// The end of the fsynced records, which is earlier only without `force_sync`.
+    /// The end of the records that are really fsynced. Without `force_sync`, this can be behind
+    /// `durable_position`.
     fsynced_position: u64,
     /// Without `force_sync`, write-back was requested for the records before this position.
     written_back_until: u64,
@@ -220,7 +226,7 @@ struct OpenLog {
 }
 
 impl OpenLog {
-    /// Returns all its records, of which the last has this zxid.
+    /// Describes all records that were appended to this file. `last` is the zxid of the last one.
     fn prefix(&self, last: Option<Zxid>) -> LogPrefix {
         LogPrefix {
             log: self.first,
@@ -249,7 +255,8 @@ impl OpenLog {
         truncated
     }
 
-    /// Makes its records and its name durable. A failure is final: see [`SyncError`].
+    /// Fsyncs the file and, the first time, its directory. After a failure, the log must never be
+    /// written again; see [`SyncError`].
     fn make_durable(
         &mut self,
         disk: &DiskRef,
@@ -427,6 +434,7 @@ impl TxnLog {
         let path = self.directory.join(format!("{}{}", self.prefix, names::log_name(first)));
         let records_end = FILE_HEADER.len() as u64 + bytes;
         let size = initial_size(self.options.pre_alloc_bytes);
+        // The offset up to which the file holds records or zeros. The rest is a hole.
         let mut filled = if size > records_end {
             size.min(records_end.next_multiple_of(FIRST_CHUNK_BYTES))
         } else {

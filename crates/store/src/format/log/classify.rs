@@ -8,8 +8,9 @@ use std::io;
 
 /// The unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
-/// The most bytes that are hashed in search of a valid record after a corrupt one. Hostile data
-/// can look like the beginning of a record at every byte.
+/// The most bytes that are hashed in search of a valid record after a corrupt one. The limit is
+/// needed because znode data can look like the beginning of a record at every offset, and each such
+/// candidate must be hashed.
 const SEARCH_BUDGET_BYTES: usize = 256 << 20;
 
 /// Classifies a log without a valid header as never written, torn or corrupt.
@@ -35,10 +36,10 @@ pub(super) fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io:
 
 /// Classifies an offset where no valid record begins although data follow.
 ///
-/// An interrupted write leaves new bytes up to some point and zeros after it, or lacks whole
-/// sectors, which then hold the zeros that were there before: a disk writes sectors atomically, but
-/// those of one long write in any order. Nothing else looks like that, so corruption of an
-/// acknowledged record is recognised.
+/// An interrupted write has one of two shapes. Either the new bytes stop at some point and zeros
+/// follow, or whole sectors still hold their earlier zeros. The second shape arises because a disk
+/// writes each sector atomically, but the sectors of one long write in any order. Anything else is
+/// classified as corruption, since it may affect an acknowledged record.
 pub(super) fn classify_bad_record(
     bytes: &mut impl LogBytes,
     offset: usize,
@@ -111,8 +112,9 @@ pub(super) fn classify_bad_record(
     Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{suffix}")))
 }
 
-/// Returns from where a power cut can have torn the record at `offset..next_start`. `None` if so
-/// much data follows that it must have been fsynced.
+/// Returns the offset from which the record at `offset..next_start` may have been unsynced, so that
+/// a power cut could have torn it. `None` if so much data follows that the whole record must have
+/// been fsynced.
 fn possibly_unsynced_from(offset: usize, next_start: usize, data_end: usize) -> Option<usize> {
     if data_end - offset <= MAX_BATCH_BYTES {
         return Some(offset);

@@ -17,7 +17,8 @@ pub struct Inspection {
     pub data_end: usize,
     /// The zxid of the last valid record anywhere.
     pub last: Option<Zxid>,
-    /// The offset and zxid at which valid records resume for the last time.
+    /// The offset and zxid of the first valid record after the last corrupt part. `None` if no
+    /// valid record follows a corrupt one.
     pub resumed: Option<(usize, Zxid)>,
     /// Whether the magic number is wrong although data follow it.
     pub has_corrupt_header: bool,

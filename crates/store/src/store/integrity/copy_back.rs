@@ -7,8 +7,9 @@ use crate::store::Store;
 use std::io;
 
 impl Store {
-    /// Copies back removed files, up to the first corruption that a copy cannot repair. The log
-    /// must have been rolled.
+    /// Copies back removed files, and stops at the first corruption that a copy cannot repair. The
+    /// caller must have rolled the log, because a log that is open for appending cannot be replaced
+    /// by a copy.
     pub(super) fn copy_back(&mut self) -> io::Result<()> {
         // `check` lists the logs from the oldest on, and the snapshot after them. Copying in this
         // order ensures that startup still detects the remaining loss after a crash.

@@ -20,8 +20,9 @@ impl Store {
     /// look incomplete.
     pub fn has_foreign_history(&self, is_member: bool) -> bool {
         let record = self.directories.snapshots().join(names::EPOCH_RECORD);
-        // A member must not forget what it has acknowledged, so it keeps updating `oxkeeper.epochs`
-        // as long as that file exists.
+        // A member must not forget what it has acknowledged. So as long as its `oxkeeper.epochs`
+        // exists, the answer is false, and the member keeps updating that file. Otherwise the
+        // history counts as replaced if our own files are damaged and a foreign file is present.
         !(is_member && self.disk.exists(&record).unwrap_or(true))
             && self.check().is_ok_and(|corruption| !corruption.is_empty())
             && self.foreign_file().is_ok_and(|file| file.is_some())
@@ -37,6 +38,8 @@ impl Store {
         refuse(self.foreign_file()?)
     }
 
+    /// Returns a foreign file, if there is one: an unknown later file, an outdated copy of one of
+    /// our logs, or a copied snapshot.
     fn foreign_file(&self) -> io::Result<Option<PathBuf>> {
         let logs = self.inventory.logs.needed_after(self.inventory.base_zxid());
         let outdated = logs.iter().find(|log| self.is_outdated_copy(log).unwrap_or(false));
@@ -82,7 +85,8 @@ impl Store {
         let (zxid, newest) = self.newest_snapshot_file(|_| true).ok()??;
         let path = self.directories.snapshots().join(newest.name);
 
-        // This is a snapshot that we are just finishing, or ours after somebody compressed it.
+        // Another file at or after the base is not a copy from a backup. It is a snapshot that this
+        // server is just finishing, or the base after somebody has compressed it.
         if zxid >= base.zxid && path != base.path {
             return None;
         }

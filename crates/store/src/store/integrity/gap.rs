@@ -4,7 +4,7 @@
 use crate::names;
 use oxkeeper_proto::Zxid;
 
-/// The label of a log that was given up. The zxid of the snapshot that covers it follows.
+/// Separates the log's name from the zxid of the covering snapshot in the name of a marker file.
 const LOST: &str = ".lost-";
 
 /// A lost log that a repair has replaced with a snapshot. The remaining logs need not reveal the

@@ -1,8 +1,8 @@
 //! The list of the files that a start needs: a snapshot, the logs after it, and the state files.
 //!
 //! A closed file is recognised by its length and a few bytes that include a checksum. Its inode
-//! would not do: some file systems renumber closed files, and an exact copy is as good as the
-//! original. Only the open log must be the same inode, because appends go there.
+//! number is not used, because some file systems renumber closed files, and an exact copy is as
+//! good as the original. Only the open log must keep its inode, because appends go there.
 //!
 //! The *base* is the snapshot that startup would load: the last one that this process has written
 //! or loaded.
@@ -53,11 +53,13 @@ pub(crate) struct Inventory {
     pub snapshots: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The files that the last verification has rejected.
     pub(super) corrupt: Vec<Corruption>,
-    /// The result of the last quick check.
+    /// What the last [`Store::check`] has found. The next check reuses it for files that it may not
+    /// read.
     pub(super) last_found: Mutex<Vec<Corruption>>,
     /// The latest lost log that a repair has replaced with a snapshot.
     pub(super) gap: Option<Gap>,
-    /// The snapshots after the base that we have begun, or that the start could not load.
+    /// The zxids of snapshots after the base that are not foreign: those that this process has
+    /// begun to write, and those that existed at startup but could not be loaded.
     later_snapshots: Mutex<BTreeSet<Zxid>>,
 }
 
@@ -114,7 +116,8 @@ impl Inventory {
         unpoisoned(self.later_snapshots.lock())
     }
 
-    /// Returns a log after this zxid that was lost, and that only a snapshot makes up for.
+    /// Returns the first zxid of a lost log that a replay from `zxid` would need. `None` if no log
+    /// was lost, or if the snapshot that has replaced it is not newer than `zxid`.
     pub(crate) fn gap_after(&self, zxid: Zxid) -> Option<Zxid> {
         self.gap.filter(|gap| zxid < gap.covered_by).map(|gap| gap.log)
     }
@@ -146,7 +149,8 @@ impl Store {
             self.set_base_snapshot(name);
         }
 
-        // A gap after the base belongs to a history that was replaced by a shorter one.
+        // Ignore gap markers whose covering snapshot is newer than the base. They belong to a
+        // history that was since replaced by a shorter one.
         let base = self.inventory.base_zxid();
         self.inventory.gap =
             found().filter_map(Gap::parse).filter(|it| it.covered_by <= base).max();

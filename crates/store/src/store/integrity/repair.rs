@@ -21,8 +21,9 @@ pub trait RepairHooks {
     fn roll_log(&mut self) -> io::Result<()>;
     /// Updates `oxkeeper.epochs` with the last committed zxid and [`Store::lost_log`].
     fn record_committed(&mut self);
-    /// Waits until a serving tree has reached [`Store::last_synced`]. Without a quorum, keeps the
-    /// log and the tree unchanged for the rest of the repair instead.
+    /// Waits until the tree of a serving server has applied [`Store::last_synced`], and returns the
+    /// tree's state. A server without a quorum does not wait. It keeps its log and tree unchanged
+    /// for the rest of the repair instead.
     fn wait_for_tree(&mut self) -> io::Result<TreeState>;
     /// Writes a snapshot of the tree, which must still be in this state.
     fn take_snapshot(&mut self, state: TreeState) -> io::Result<()>;
@@ -42,7 +43,8 @@ pub enum TreeState {
 /// Repairs what [`Store::check`] finds. Files that are lost meanwhile need another call.
 ///
 /// # Errors
-/// The files are still missing or corrupt. Writes stay held unless they would be durable.
+/// The files are still missing or corrupt. Writes stay suspended if the log could not make them
+/// durable.
 pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result<()> {
     let lock = || unpoisoned(store.lock());
     let corruption = lock().check()?;
@@ -101,6 +103,8 @@ fn replace_history(
     state: TreeState,
 ) -> io::Result<()> {
     let mut locked = unpoisoned(store.lock());
+    // A serving server replaces lost files with a new snapshot. Without a quorum that may be
+    // impossible, so first copy the files back from their open descriptors.
     if !matches!(state, TreeState::Serving(_)) {
         locked.copy_back()?;
     }
@@ -154,8 +158,8 @@ impl Store {
         Ok(())
     }
 
-    /// Frees the reserve, and the removed files that only our descriptors keep. These cannot be
-    /// copied back afterwards.
+    /// Frees disk space: removes the reserve file, and closes our descriptors of deleted files,
+    /// which keep their blocks allocated. Those files cannot be copied back afterwards.
     pub(super) fn release_space(&mut self) {
         let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
         for Corruption { part, .. } in self.check().unwrap_or_default() {
@@ -200,7 +204,9 @@ impl Store {
                 continue;
             }
 
-            // A start reads the last log before its snapshot, and would fail on a corrupt one.
+            // Rename a corrupt log, because startup also reads the last log before its snapshot,
+            // and would fail on it. For a deleted log, create an empty file instead. In both cases
+            // the new name records the gap.
             let gap = Gap { covered_by, log };
             let aside = directory.join(gap.name());
             if self.disk.exists(path)? {

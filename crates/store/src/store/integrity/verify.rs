@@ -16,9 +16,10 @@ use oxkeeper_proto::Zxid;
 use std::io;
 use std::sync::Mutex;
 
-/// Verifies the checksums of the needed files, and returns [`Store::check`] with the outcome. The
-/// store is not locked while they are read. All work is done on the calling thread, whose CPU time
-/// a reload compares with the wall time.
+/// Verifies the checksums of the files that startup needs, and returns the result of
+/// [`Store::check`], which then includes the files that have failed. The store is not locked while
+/// they are read. No helper thread is used, because a reload compares the CPU time of the calling
+/// thread with the wall time.
 ///
 /// # Errors
 /// A start would load a file that somebody else has put there, or the check is inconclusive.
@@ -117,8 +118,9 @@ pub fn verify_closed(store: &Mutex<Store>, on_progress: &dyn Fn()) -> io::Result
     Ok(validate_logs_with_progress(base, &logs, on_progress).map_err(without_remedy)?.last)
 }
 
-/// Verifies the files of a server that runs in another process. This misses a loss that only that
-/// server could know of, and its appends can cause a false error.
+/// Verifies the files of a server that runs in another process. The result is less reliable than
+/// that of [`verify`]: it misses losses that only that server's memory would reveal, and concurrent
+/// appends can cause a false error.
 ///
 /// # Errors
 /// Why a start on these files would fail or lose transactions.
@@ -138,6 +140,8 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
     let newest = snapshots.last().map(|(zxid, _)| *zxid);
     let logs = needed_logs(disk, directories, base)?;
     let last = read_logs(disk, directories, base, &logs, None)?.last;
+    // The logs must reach every zxid that the files prove: the last committed one, and those in the
+    // names of the newest snapshot and the newest log.
     match committed.max(newest).max(logs.last().copied()).filter(|reached| *reached > last) {
         Some(zxid) => {
             Err(io::Error::other(format!("the data ends at zxid {last}, expected at least {zxid}")))

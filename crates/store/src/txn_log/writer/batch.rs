@@ -11,7 +11,8 @@ use crate::format::log::{
 };
 use std::io;
 
-/// From this length, copying a payload costs more than two further writes.
+/// Payloads of this length or more are written directly instead of through the buffer. For them,
+/// the copy would cost more than the two extra writes.
 const MIN_UNBUFFERED_BYTES: usize = 128 << 10;
 /// A record is split at multiples of this file offset, so that a crash between its writes leaves
 /// whole sectors, like any interrupted write.
@@ -28,6 +29,7 @@ pub(super) struct BatchWriter<'a> {
     /// The offset of the first record of this batch that is not wholly durable.
     pub window_start: u64,
     pub force_sync: bool,
+    /// The running hash of the file's records, to which each record is added.
     pub hash: &'a mut ContentHash,
 }
 
@@ -37,6 +39,7 @@ impl BatchWriter<'_> {
     pub(super) fn record(&mut self, payload: &[u8]) -> io::Result<()> {
         let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
         let exceeds_window = self.exceeds_window(length);
+        // The first condition is true if the buffer has records, and not just the file header.
         if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
             self.write()?;
             if exceeds_window {
@@ -52,7 +55,9 @@ impl BatchWriter<'_> {
         Ok(())
     }
 
-    /// Writes a record that fits into the window, and copies only the ends of its payload.
+    /// Writes a large record without copying all of it. The whole blocks in the middle of the
+    /// payload are written directly, and only its two ends go through the buffer. The record must
+    /// fit into the window.
     #[inline(never)]
     fn large_record(&mut self, payload: &[u8]) -> io::Result<()> {
         self.hash.add(encode_record_head(self.buffer, payload));

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 pub struct LogFlush {
     disk: DiskRef,
     directory: PathBuf,
+    /// The log file to fsync; `None` if it has no unsynced records.
     path: Option<PathBuf>,
     failed: Arc<OnceLock<String>>,
 }
@@ -29,7 +30,7 @@ impl LogFlush {
         };
         if let Some(path) = &self.path {
             match self.disk.open(path, OpenMode::Read) {
-                // It was rolled and purged.
+                // The log was rolled and purged meanwhile. The roll has fsynced it.
                 Err(error) if is_missing(&error) => {}
                 file => {
                     file?.sync_data().inspect_err(|error| fail(path, error))?;

@@ -9,8 +9,9 @@ use std::io;
 impl TxnLog {
     /// Tests whether this many further bytes can be written, after an append has failed.
     ///
-    /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
-    /// systems report none. A permanent error counts as room, so that the next append reports it.
+    /// The test really writes zeros. The number of free bytes would not show a lack of inodes or an
+    /// exhausted quota, and some file systems do not report it. After a permanent error the result
+    /// is true, so that the next append runs into that error and reports it.
     pub fn has_room(&mut self, bytes: u64) -> bool {
         let outcome = match &self.current {
             // An open file needs no new inode. Zeros after its records are padding.
@@ -33,8 +34,9 @@ impl TxnLog {
         !outcome.is_err_and(|error| is_temporary(&error) || is_missing(&error))
     }
 
-    /// Makes the reserve file if there is none. To be called at the start and when there is space
-    /// again. `Ok(false)`: there is not enough space.
+    /// Creates the reserve file if there is none. It occupies space that can be freed when the disk
+    /// is full. Call this at startup, and when a full disk has space again. Returns false if there
+    /// is not enough space for the file.
     pub fn create_reserve(&mut self) -> io::Result<bool> {
         if self.has_reserve || self.options.reserve_bytes == 0 {
             return Ok(true);

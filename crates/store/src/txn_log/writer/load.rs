@@ -8,9 +8,10 @@ const AVERAGED_BATCHES: usize = 16;
 /// The average backlog from which the log counts as saturated: records arrive so fast that
 /// zero-filling would take disk bandwidth from them.
 const SATURATED_BYTES: usize = 48 << 10;
-/// The record length from which zeros cost more than the metadata that they save an fsync.
+/// The average record length from which zero-filling costs more than the cheaper fsyncs save.
 const LARGE_RECORD_BYTES: usize = 32 << 10;
-/// Longer records count as this long, so that a few of them do not slow down many small writes.
+/// In the average record length, longer records count as this long. Otherwise a few huge records
+/// would turn off zero-filling, and slow down many small writes.
 const MAX_COUNTED_BYTES: usize = 48 << 10;
 
 /// Moving averages of the appended batches.

@@ -1,12 +1,17 @@
 //! Prepares space for the transaction log on a helper thread.
 //!
-//! An fdatasync is cheapest when it changes no metadata, so the log writes into space that was
-//! filled with zeros before. A hole, or space reserved with fallocate, costs a commit of the file
-//! system's journal in each fsync. The first chunk is small, so that a new server's first write is
-//! quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
-//! would give it, and its rest is a hole. The next file is prepared in the same way while a long
-//! one is written, under a temporary name. Otherwise the batches that come when it begins would
-//! wait for space one after the other. Large batches and large records get no zeros (`load`).
+//! An fdatasync is cheapest when it changes no metadata. Writing into a hole, or into space
+//! reserved with fallocate, makes each fsync commit the file system's journal. So the log writes
+//! into space that was filled with zeros before. The writer fills only a small first chunk itself,
+//! so that a new server's first write is quick. [`ZeroAhead::run`] fills the rest on another
+//! thread. The file has the length that ZooKeeper would give it, and the part after the zeros is a
+//! hole.
+//!
+//! While a long log is written, the next file is prepared under a temporary name. Otherwise the
+//! first batches after a roll would each wait for space.
+//!
+//! No zeros are written if the records are large, or if the log is *saturated*, which means that
+//! its batches are large. The module `load` decides both.
 
 use super::{TxnLog, initial_size, lock, sync_failure};
 use crate::disk::write_back::{Pace, WriteBack};
@@ -18,21 +23,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
-/// The size of one write of the helper that fills space ahead. The log may have to wait for one.
+/// The size of one write of zeros. The helper holds the lock of [`FillState`] during that write, so
+/// an append may have to wait for it.
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
 /// The space that is filled ahead of the log: more than a fast client can use while the helper
 /// sleeps (100 MB/s for 80 ms).
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
-/// The space that is filled beyond the expected end of a file. Half of it must be used up before
-/// more is filled.
+/// Extra zeros beyond the offset at which the log is expected to roll. The helper fills again only
+/// when half of them are used up.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
-/// The end of a saturated log that stays in the page cache.
+/// How many of the newest bytes of a saturated log stay in the page cache.
 const CACHED_BYTES: u64 = 8 << 20;
 /// The older part of a saturated log is evicted from the page cache in steps of this size.
 const EVICTION_STEP_BYTES: u64 = 2 << 20;
 /// The steps in which a log is written back without `force_sync`.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
-/// The helper records the durable end after this much log, which bounds what a start rewrites.
+/// The helper updates `oxkeeper.clean` whenever the fsynced part of the log has grown by this much.
+/// That bounds how much of the log a start after a crash must rewrite.
 const MAX_UNRECORDED_BYTES: u64 = 32 << 20;
 
 /// The next file is prepared once the current one has used `1 / PREPARE_NEXT_DIVISOR` of its size.
@@ -44,11 +51,12 @@ const PREPARE_NEXT_DIVISOR: u64 = 16;
 pub(super) enum NextFile {
     #[default]
     Missing,
-    /// A helper is to create it.
+    /// A task to create the file has been handed to the helper.
     Begun,
     /// It could not be created.
     Failed,
-    /// It has this length, and is filled with its header and zeros up to here.
+    /// The file exists and has the length `size`. It holds the log header, and zeros up to the
+    /// offset `filled`.
     Ready { size: u64, filled: u64 },
 }
 
@@ -72,22 +80,18 @@ enum Task {
     Fill(FillTask),
     /// Prepares the next file.
     Create(CreateTask),
-    Evict {
-        file: FileRef,
-        until: u64,
-    },
-    WriteBack {
-        file: FileRef,
-        until: u64,
-    },
+    /// Drops the records before the offset `until` from the page cache.
+    Evict { file: FileRef, until: u64 },
+    /// Starts writing the records before the offset `until` to the disk, without waiting.
+    WriteBack { file: FileRef, until: u64 },
     /// Stores in `oxkeeper.clean` how far the log is fsynced.
     Record(Arc<DurableEnd>),
 }
 
 impl ZeroAhead {
-    /// Prepares the space. A failed fsync of the open log is final: the log refuses all further
-    /// writes. Other errors cost only speed, since the log then writes into a hole and finds a full
-    /// disk itself.
+    /// Runs the task. If an fsync of the open log fails here, the log refuses all further writes.
+    /// Other errors cost only speed: the log then writes into a hole, and notices a full disk in
+    /// its own writes.
     pub fn run(self) -> io::Result<()> {
         match self.0 {
             Task::Fill(task) => task.run(),
@@ -132,8 +136,9 @@ impl CreateTask {
         let _ = self.disk.remove(&self.path);
         let file = self.disk.open(&self.path, OpenMode::Create)?;
 
-        // The file gets the name of a log before its first records. After a crash in between, Java
-        // starts on a log without records, but not on one that has zeros in place of its header.
+        // Write the log header now, because the file is renamed to `log.<zxid>` before its first
+        // records are written. After a crash in between, ZooKeeper can start on a log without
+        // records, but not on one that has zeros in place of its header.
         let mut chunk = vec![0; ZERO_CHUNK_BYTES];
         chunk[..FILE_HEADER.len()].copy_from_slice(&FILE_HEADER);
         let mut write_back = WriteBack::starting_at(0);
@@ -201,14 +206,14 @@ impl Drop for FillTask {
 }
 
 impl TxnLog {
-    /// Returns work for a helper thread if more space should be prepared. To be called after each
-    /// append; costs nothing otherwise.
+    /// Returns a task for the helper thread if one is due. Call this after each append; it is cheap
+    /// when there is nothing to do.
     pub fn preallocate(&mut self) -> Option<ZeroAhead> {
         self.preallocate_for(u64::MAX)
     }
 
-    /// As [`TxnLog::preallocate`], for a caller that will roll the log after so many further
-    /// transactions. Zeros after them would take the disk's time and space for nothing.
+    /// Works like [`TxnLog::preallocate`], for a caller that will roll the log after `txns` more
+    /// transactions. It avoids writing zeros far beyond that point, where no record would use them.
     pub fn preallocate_for(&mut self, txns: u64) -> Option<ZeroAhead> {
         if self.durable_end.unrecorded_bytes() > MAX_UNRECORDED_BYTES {
             return Some(ZeroAhead(Task::Record(self.durable_end.clone())));
@@ -272,9 +277,9 @@ impl TxnLog {
         (previous < until).then(|| ZeroAhead(Task::WriteBack { file: current.file.clone(), until }))
     }
 
-    /// Returns a task that drops old records of a saturated log from the page cache. The next ones
-    /// then get the same pages, which is faster than new ones, and much faster in a virtual machine
-    /// whose host has to provide them first.
+    /// Returns a task that drops old records of a saturated log from the page cache. The kernel can
+    /// then reuse those pages for new records. That is faster than using fresh pages, especially in
+    /// a virtual machine whose host has to provide them first.
     fn eviction_task(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
         let evictable = current.durable_position.saturating_sub(CACHED_BYTES);
@@ -292,6 +297,7 @@ impl TxnLog {
         let is_long = size > FILE_HEADER.len() as u64 && current.position >= long_from;
 
         let mut next = lock(&self.next);
+        // No file is prepared for a short or staged log, nor a second time.
         if !is_long || *next != NextFile::Missing || !self.prefix.is_empty() {
             // Check again when the zeros run low, or earlier if the current file reaches
             // `long_from` before that.
@@ -325,9 +331,9 @@ impl TxnLog {
         }
         *next = NextFile::Missing;
 
-        // Open the file before the rename, so that nothing can fail afterwards. After a failure the
-        // writer would continue in the old log, and recovery would skip those records because this
-        // empty log has a later name.
+        // Open the file before the rename, so that nothing can fail after the rename. If something
+        // did, the writer would continue in the old log, while this empty file already had the name
+        // of a later log. Recovery would then skip the further records in the old log.
         let prepared = self.directory.join(names::NEXT_LOG);
         let file = self.disk.open(&prepared, OpenMode::ReadWrite).ok()?;
         // The first `sync` makes this name durable, before anything is acknowledged. A crash until
