@@ -1,8 +1,10 @@
 //! The options of a tree, and the size limits from which their defaults derive.
 
-/// The longest reply that Java's client accepts unless its `jute.maxbuffer` is raised, bytes.
+/// The length in bytes of the longest reply that Java's client accepts, unless its `jute.maxbuffer`
+/// is raised.
 pub const CLIENT_LIMIT_BYTES: usize = 0xf_ffff;
-/// Health checks warn of replies from this length: 80 % of [`CLIENT_LIMIT_BYTES`].
+/// Health checks warn about replies of at least this length, which is 80 % of
+/// [`CLIENT_LIMIT_BYTES`].
 pub const LONG_REPLY_BYTES: usize = CLIENT_LIMIT_BYTES / 5 * 4;
 
 /// Options of a tree.
@@ -17,7 +19,8 @@ pub struct TreeOptions {
     /// Whether to keep a digest, and to compare it with those of transactions
     /// (`zookeeper.digest.enabled`).
     pub digest_enabled: bool,
-    /// Nodes with this much data are [outliers](crate::Tree::outliers): 80 % of `jute.maxbuffer`.
+    /// A node with at least this many bytes of data is reported as an
+    /// [outlier](crate::Tree::outliers). The server sets this to 80 % of `jute.maxbuffer`.
     pub large_data_bytes: usize,
 }
 

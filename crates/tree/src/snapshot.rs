@@ -64,9 +64,10 @@ impl From<io::Error> for LoadError {
     }
 }
 
-/// Reads a body including its terminator. The zxid of the state is not in it: see
-/// [`Tree::set_last_zxid`]. Memory is allocated only as bytes arrive, so a corrupt length cannot
-/// exhaust it. A reader with a buffer of a few hundred KiB is fastest.
+/// Reads the body of a snapshot, including its terminator, and returns the tree. The body does not
+/// contain the zxid of the state, so the caller must set it with [`Tree::set_last_zxid`]. Memory is
+/// allocated only as bytes arrive, so a corrupt length field cannot exhaust memory. A reader with a
+/// buffer of a few hundred KiB is fastest.
 ///
 /// # Errors
 /// The source fails, or the body is corrupt.

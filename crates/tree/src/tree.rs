@@ -44,8 +44,10 @@ pub(crate) const ROOT: u32 = 0;
 
 /// The parts of a new node.
 pub(crate) struct NewNode<'a> {
+    /// The slot of the parent; `NONE` for the root.
     pub parent: u32,
-    /// Its place in the hash table. `None` for the root, and for most nodes while loading.
+    /// The place that the node gets in the hash table. `None` if it is not entered there: the root
+    /// never is, and most nodes of a snapshot are entered only at the end of loading.
     pub vacancy: Option<Vacancy>,
     pub name: &'a [u8],
     /// Length of the whole path.
@@ -62,42 +64,45 @@ pub(crate) struct NewNode<'a> {
 pub struct Tree {
     pub(crate) options: TreeOptions,
     pub(crate) slots: Slots,
-    /// Slots by the parent's slot and the name.
+    /// Finds the slot of a node by its parent's slot and its name.
     pub(crate) table: IdTable,
     hasher: SeededState,
     pub(crate) acls: Acls,
     pub(crate) owners: Owners,
-    /// Timeouts of the sessions, milliseconds.
+    /// The timeout of each session in milliseconds, by session id.
     pub(crate) sessions: BTreeMap<i64, i32>,
     pub(crate) last_zxid: Zxid,
     pub(crate) digest: u64,
-    /// Whether changes update the digest. False if digests are disabled, and while a
-    /// [`crate::Plan`] is applied, which knows the result.
+    /// Whether each change of a node updates `digest`. False if digests are disabled. Also false
+    /// while a [`crate::Plan`] is applied, because the plan already contains the resulting digest.
     pub(crate) updates_digest: bool,
     /// Number of nodes, with the root counted once.
     pub(crate) nodes: usize,
-    /// See [`Tree::approximate_data_size`].
+    /// The total length of all paths and data. See [`Tree::approximate_data_size`].
     pub(crate) data_size: i64,
-    /// See [`Tree::digest_history`].
+    /// Recent zxids, each with the digest after that transaction. See [`Tree::digest_history`].
     pub(crate) history: VecDeque<(Zxid, u64)>,
     /// While transactions are replayed over a fuzzy snapshot: the last zxid that the snapshot may
     /// contain, and the digest expected there. See [`Tree::expect_digest_at`].
     pub(crate) fuzzy_until: Option<(Zxid, Option<u64>)>,
+    /// The facts that decide whether a JVM's charset may explain a digest mismatch.
     pub(crate) charset: CharsetEvidence,
     pub(crate) quotas: QuotaRoots,
     /// The state of each snapshot that is being written.
     pub(crate) views: Vec<ActiveView>,
     /// Identifies this tree within the process, so that no plan is applied to another one.
     pub(crate) number: u64,
-    /// See [`parent_cache::next_generation`].
+    /// A [`ParentCache`] is valid only if it was filled under this value. The value changes
+    /// whenever a node that may be in a cache is deleted.
     pub(crate) generation: u64,
     /// The parent of the node that was changed last.
     pub(crate) parent_cache: ParentCache,
     /// The nodes near a limit, by [`OutlierKind`].
     pub(crate) outliers: [OutlierSlots; OutlierKind::ALL.len()],
-    /// Whether a snapshot is being loaded. The nodes have no readable data until it is complete.
+    /// Whether a snapshot is being loaded. The data of the nodes cannot be read until loading is
+    /// complete, because the decoder still holds it.
     pub(crate) is_loading: bool,
-    /// See [`Tree::keeper_flags_changes`].
+    /// How often the znode with ClickHouse Keeper's feature flags was created or deleted.
     pub(crate) keeper_flags_changes: u32,
 }
 
@@ -159,6 +164,8 @@ impl Tree {
         }
     }
 
+    /// Adds one of the `/zookeeper` nodes without a transaction, with empty data, the open ACL and
+    /// a Stat of zeros. Returns its slot.
     fn add_built_in(&mut self, parent: u32, path: &str) -> u32 {
         let name = &path.as_bytes()[path.rfind('/').map_or(0, |at| at + 1)..];
         self.data_size += path.len() as i64;
@@ -191,6 +198,7 @@ impl Tree {
         self.preserve(parent);
         let slot = self.add_built_in(parent, "/zookeeper/config");
         self.slots.get_mut(slot).acl = self.acls.acquire_list(oxkeeper_proto::acl::read_only());
+        // ZooKeeper gives this node the ACL version -1, too.
         self.slots.extra_mut(slot).aversion = -1;
     }
 
@@ -249,41 +257,46 @@ impl Tree {
         self.charset.paths > 0
     }
 
-    /// Returns the last epoch in which a transaction's digest has matched while a non-ASCII path
-    /// existed. Its leader hashes paths in UTF-8.
+    /// Returns the last epoch whose leader is known to hash paths in UTF-8, as Oxkeeper does. The
+    /// proof is a transaction of that epoch whose digest matched while a non-ASCII path existed.
     pub fn utf8_epoch(&self) -> Option<u32> {
         self.charset.utf8_epoch
     }
 
-    /// Sets the [`Tree::utf8_epoch`] of an earlier run. A digest mismatch in a transaction of that
-    /// epoch is then never attributed to a JVM's charset.
+    /// Sets the [`Tree::utf8_epoch`] that the server saved before its last restart. A digest
+    /// mismatch in a transaction of that epoch is then never attributed to a JVM's charset.
     pub fn set_recorded_utf8_epoch(&mut self, epoch: Option<u32>) {
         self.charset.recorded_utf8_epoch = epoch;
     }
 
-    /// Returns the first zxid of an epoch if no digest has matched since it began. Without a match,
-    /// nothing proves that the log before that zxid is complete.
+    /// Returns the first zxid of the earliest epoch that has begun since a transaction's digest
+    /// last matched, if there is such an epoch. A new epoch may follow any zxid, so only a matching
+    /// digest proves that no transaction is missing before this zxid.
     pub fn unverified_epoch_start(&self) -> Option<Zxid> {
         self.charset.unverified_epoch_start
     }
 
-    /// Returns the digests after every 128th zxid, at most 1024, oldest first.
+    /// Returns every 128th zxid with the tree's digest after it, oldest first. Only the last 1024
+    /// of them are kept.
     pub fn digest_history(&self) -> impl ExactSizeIterator<Item = (Zxid, u64)> {
         self.history.iter().copied()
     }
 
-    /// Ignores the digests of transactions before `zxid`, since a fuzzy snapshot was loaded. At
-    /// `zxid` the digest must be the given one, if there is one.
+    /// Announces that the loaded snapshot is fuzzy, and may contain effects of transactions up to
+    /// `zxid`. The digests of earlier transactions are then not compared. After the transaction
+    /// `zxid`, the tree's digest is compared with `digest`, if that is given.
     pub fn expect_digest_at(&mut self, zxid: Zxid, digest: Option<u64>) {
         self.fuzzy_until = (zxid > self.last_zxid).then_some((zxid, digest));
     }
 
-    /// Returns whether a view is open, for which the tree copies nodes before it changes them.
+    /// Returns whether a snapshot is being written from a [view](crate::View). The tree then saves
+    /// the old state of nodes before it changes them.
     pub fn has_view(&self) -> bool {
         !self.views.is_empty()
     }
 
-    /// Returns the number of nodes. As in Java, the root counts twice.
+    /// Returns the number of nodes. The root counts twice, because ZooKeeper stores it under both
+    /// "" and "/".
     pub fn node_count(&self) -> usize {
         self.nodes + 1
     }
@@ -326,8 +339,8 @@ impl Tree {
         self.sessions.len()
     }
 
-    /// Returns the owners of ephemeral nodes with their number of nodes. Some may not be known
-    /// sessions.
+    /// Returns each session that owns ephemeral nodes, with the number of its nodes. This includes
+    /// the owners that are missing from the session table ([`Tree::orphaned_owners`]).
     pub fn ephemeral_owners(&self) -> impl Iterator<Item = (SessionId, usize)> {
         self.owners.iter().filter_map(|owner| match owner.kind {
             OwnerKind::Ephemeral(session) => Some((session, owner.nodes.len())),
@@ -395,14 +408,16 @@ impl Tree {
         self.node(node.0)
     }
 
-    /// Returns the length of the names of a node's children in a reply, in constant time. Each
-    /// character beyond U+FFFF takes two more bytes there.
+    /// Returns, in constant time, how many bytes the names of a node's children take in a reply.
+    /// The result is too small by two bytes for each character beyond U+FFFF, which a reply encodes
+    /// as a surrogate pair.
     pub fn child_list_bytes_of(&self, node: NodeId) -> usize {
         self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
     }
 
-    /// Returns what [`Node::write_children`] appends, if the list is a long one. Callers share
-    /// the bytes while one holds them and the list is unchanged.
+    /// Returns the bytes that [`Node::write_children`] would append, or `None` if the list is too
+    /// short to be cached. All callers get the same allocation, as long as one of them still holds
+    /// it and the children have not changed.
     pub fn shared_children(&self, node: NodeId) -> Option<Shared> {
         self.slots.extra(node.0)?.children.shared()
     }
@@ -425,7 +440,8 @@ impl Tree {
             .find(self.hash(parent, name), |slot| self.slots.is_child(slot, parent, names, name))
     }
 
-    /// Returns whether a node has a child with this name. `hash` is [`Tree::hash`] of both.
+    /// Returns whether a node has a child with this name. `hash` must be [`Tree::hash`] of `parent`
+    /// and `name`.
     pub(crate) fn has_child_at(&self, hash: u64, parent: u32, name: &[u8]) -> bool {
         let Some(ExtraFields { children: names, .. }) = self.slots.extra(parent) else {
             return false;
@@ -489,7 +505,7 @@ impl Tree {
         self.insert_without_digest(new)
     }
 
-    /// Does the same as [`Tree::insert`], but leaves the digest to the caller, too.
+    /// Adds a node like [`Tree::insert`], but does not add the node's share to the tree's digest.
     pub(crate) fn insert_without_digest(&mut self, new: &NewNode<'_>) -> u32 {
         let slot = self.slots.next_slot(new.parent);
         self.preserve(slot);
@@ -509,6 +525,8 @@ impl Tree {
     /// content at the address `content`.
     pub(crate) fn insert_at(&mut self, slot: u32, new: &NewNode<'_>, content: u32) {
         let stat = &new.stat;
+        // A record stores its name as a position in the parent's list of children. The root has no
+        // name, so its position is unused.
         let name = if new.parent == NONE {
             0
         } else {
@@ -532,6 +550,8 @@ impl Tree {
         };
         self.slots.put(slot, record);
 
+        // Without extra fields, a node has `pzxid == czxid`, and 0 as `cversion` and `aversion`.
+        // The extra fields are allocated only for other values.
         if stat.pzxid != stat.czxid || stat.cversion != 0 || stat.aversion != 0 {
             let extra = self.slots.extra_mut(slot);
             extra.pzxid = stat.pzxid;
@@ -569,8 +589,9 @@ impl Tree {
 
         self.acls.release(record.acl);
         self.owners.remove(owner, slot, path_bytes);
-        // A parent cache may hold this slot, which is about to be reused. A new generation
-        // invalidates all caches. They hold only nodes with extra fields, so other nodes need none.
+        // A parent cache may hold this slot, which is about to be reused for another node. A new
+        // generation invalidates all caches. Caches hold only nodes with extra fields, so deleting
+        // any other node can keep the generation.
         if record.extra != NONE {
             self.generation = parent_cache::next_generation();
         }
@@ -578,12 +599,14 @@ impl Tree {
         self.nodes -= 1;
     }
 
-    /// See [`IdTable::merge`].
+    /// Shrinks the hash table by merging the segment with this number, if it is sparse. See
+    /// [`IdTable::merge`].
     pub(crate) fn merge_segment(&mut self, number: usize) {
         self.table.merge(number, hash_of_slot(&self.slots, &self.hasher));
     }
 
-    /// Drops the removed names of a chunk, and gives the other children their new positions.
+    /// Compacts one chunk of a parent's list of child names. That moves the remaining names, so the
+    /// record of each of these children gets the new position of its name.
     fn compact_names(&mut self, parent: u32, chunk: u32) {
         let names = &self.slots.extra(parent).expect("a parent has a list of names").children;
         let children: Vec<u32> =
@@ -628,6 +651,7 @@ impl Tree {
         self.update_digest(before, digest);
     }
 
+    /// Replaces the share `before` with `after` in the tree's digest.
     #[inline]
     pub(crate) fn update_digest(&mut self, before: NodeDigest, after: NodeDigest) {
         if self.updates_digest {
@@ -672,6 +696,8 @@ fn hash(hasher: &SeededState, parent: u32, name: &[u8]) -> u64 {
 
     // The rest is read with overlapping loads of a fixed size, which need no loop.
     let word = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
+    // Hash the last 1 to 7 bytes without a loop, with loads of a fixed size that may overlap. The
+    // arms are: nothing remains; the name has more than 8 bytes; 4 to 7; 2 or 3; 1.
     match (rest, name.last_chunk::<8>(), name.first_chunk::<4>(), name.last_chunk::<4>()) {
         ([], ..) => {}
         (_, Some(last), ..) => state.write_u64(u64::from_le_bytes(*last)),
@@ -684,7 +710,7 @@ fn hash(hasher: &SeededState, parent: u32, name: &[u8]) -> u64 {
     state.finish()
 }
 
-/// Returns the length of a string as Java counts it.
+/// Returns the length of a string in UTF-16 units, like Java's `String.length`.
 #[inline]
 pub(crate) fn utf16_length(path: &str) -> i64 {
     if java_string::is_ascii(path.as_bytes()) {

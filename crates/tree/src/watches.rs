@@ -33,11 +33,12 @@ use std::sync::Arc;
 /// The mode of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// Removed by its first event.
+    /// A one-time watch, which is removed when it fires.
     Standard,
-    /// Stays after events.
+    /// A watch that remains after it fires.
     Persistent,
-    /// Stays after events, and covers all descendants. Only in the data table.
+    /// A watch that remains after it fires, and also covers all descendants. It exists only in the
+    /// data table.
     PersistentRecursive,
 }
 
@@ -82,7 +83,7 @@ pub struct FiredEvent<'a> {
     pub kind: EventType,
     /// Path of the node.
     pub path: &'a str,
-    /// ACL under which a watcher must be allowed to read.
+    /// The node's ACL. The front delivers the event only to watchers to which it grants READ.
     pub acl: &'a AclList,
     /// Watchers in ascending order.
     pub watchers: &'a [u32],
@@ -101,14 +102,16 @@ pub struct MissedEvent<'a> {
 /// A watched path with its watchers.
 #[derive(Debug)]
 struct WatchedPath {
-    /// Empty in a free entry.
+    /// The path; empty if this entry of [`Watches::paths`] is unused.
     path: Box<str>,
+    /// The watchers with a standard watch in the data table.
     data: IdSet,
+    /// The watchers with a standard watch in the child table.
     child: IdSet,
     persistent: Option<Box<Persistent>>,
 }
 
-/// Watchers whose watches stay after events.
+/// The watchers of one path that have a persistent watch, by table, or a recursive watch.
 #[derive(Debug, Default)]
 struct Persistent {
     data: IdSet,
@@ -206,7 +209,7 @@ fn sort_and_dedup(watchers: &mut Vec<u32>) {
     watchers.dedup();
 }
 
-/// The paths of a watcher.
+/// The paths that one watcher watches. They are needed to remove its watches when it closes.
 #[derive(Debug, Default)]
 struct WatcherPaths {
     /// The ids of the watched paths. An id is not removed when its watch fires, because an event
@@ -217,9 +220,11 @@ struct WatcherPaths {
     id_count: u32,
     /// The id at which the next sweep of `ids` begins.
     sweep_from: u32,
-    /// Numbers of its watched paths, by [`Table`].
+    /// How many paths the watcher currently watches in each table, indexed by [`Table`]. Stale ids
+    /// do not count.
     counts: [u32; 2],
-    /// See [`WatchSummary::connections`].
+    /// Whether the watcher counts in [`WatchSummary::connections`]. As in ZooKeeper, it counts from
+    /// its first data watch on, even after all its watches have fired.
     is_listed: bool,
 }
 
@@ -233,11 +238,11 @@ impl WatcherPaths {
     }
 }
 
-/// A watcher's stale ids are swept while its set has more ids than twice its number of watches plus
-/// this margin.
+/// A watcher's stale ids are swept when its set has more ids than twice its number of watches plus
+/// this margin. The margin avoids frequent sweeps of small sets.
 const UNSWEPT_PATHS: u32 = 64;
-/// The number of ids that one sweep checks. More than half of the set is stale then, so a sweep
-/// removes at least half of these on average.
+/// The number of ids that one sweep checks. A sweep runs only when more than half of the set is
+/// stale, so on average it removes at least half of the checked ids.
 const SWEEP_BATCH: usize = 32;
 
 /// The watches of one front's connections.
@@ -258,11 +263,12 @@ pub struct Watches {
     data_watches: usize,
     /// Number of pairs of path and watcher in the child table.
     child_watches: usize,
-    /// Numbers of watched paths, by [`Kind`].
+    /// How many paths have watchers of each kind, indexed by [`Kind`].
     path_counts: [usize; 3],
-    /// The index of all fronts, and the number of this one.
+    /// The index that all fronts share, and this front's number in it. `None` until
+    /// [`Watches::join`].
     index: Option<(Arc<WatchIndex>, u8)>,
-    /// See [`WatchSummary::connections`].
+    /// The number of watchers with [`WatcherPaths::is_listed`].
     listed_watchers: usize,
     /// The watchers of the current event. It is a field so that its allocation is reused.
     event_watchers: Vec<u32>,
@@ -271,6 +277,7 @@ pub struct Watches {
 }
 
 const ALL_MODES: [Mode; 3] = [Mode::Standard, Mode::Persistent, Mode::PersistentRecursive];
+/// Every mode in both tables. [`Watches::take_all`] gets this to remove all watches from a path.
 const ALL_KINDS: &[(Table, &[Mode])] = &[(Table::Child, &ALL_MODES), (Table::Data, &ALL_MODES)];
 
 impl Watches {
@@ -309,7 +316,8 @@ impl Watches {
         self.table.find(self.hash(path), |id| &*self.paths.get(id).path == path)
     }
 
-    /// Adds a watch. Returns false if it exists. Recursive ones always go into the data table.
+    /// Adds a watch. Returns false if the watcher already had it. A recursive watch always goes
+    /// into the data table, whatever `table` says.
     pub fn add(&mut self, path: &str, watcher: u32, mode: Mode, table: Table) -> bool {
         let table = if mode == Mode::PersistentRecursive { Table::Data } else { table };
         let hash = self.hash(path);
@@ -352,7 +360,8 @@ impl Watches {
         }
     }
 
-    /// Removes some of the paths whose watch has fired from the set of a watcher.
+    /// Checks the next [`SWEEP_BATCH`] ids in a watcher's set, and removes those of paths that it
+    /// no longer watches. After the end of the set, the next sweep starts at the beginning again.
     fn sweep(&mut self, watcher: u32) {
         let watcher_paths = &mut self.watchers[watcher as usize];
         let mut ids = [0; SWEEP_BATCH];
@@ -474,6 +483,7 @@ impl Watches {
         };
 
         let [had_data_watch, had_child_watch] = self.take_all(id, watcher, targets);
+        // As in ZooKeeper, `wchs` stops counting a connection that has removed its last data watch.
         if had_data_watch && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
             self.unlist(watcher);
         }
@@ -544,11 +554,13 @@ impl Watches {
         self.closed[watcher as usize] = Some(generation);
     }
 
-    /// Returns whether this connection is closed. No watch may be set for it then, since its slot
-    /// may have a new connection.
+    /// Returns whether the connection with this slot and generation has been closed. The caller
+    /// must not add a watch for a closed connection, because the slot may already belong to a new
+    /// one.
     pub fn is_closed(&self, watcher: u32, generation: u32) -> bool {
         let closed = self.closed.get(watcher as usize).copied().flatten();
-        // Generations wrap around.
+        // The connection is closed if its generation is not later than the last closed one.
+        // Generations wrap around, so the sign of their difference decides.
         closed.is_some_and(|closed| closed.wrapping_sub(generation) as i32 >= 0)
     }
 
@@ -593,7 +605,9 @@ impl Watches {
             Change::Deleted { path, acl, parent_acl } => {
                 self.fire_at(Table::Data, EventType::NodeDeleted, path, acl, fired);
 
-                // Watchers in both tables get this event once.
+                // A deletion also fires the node's child watches. A watcher with both kinds must
+                // get the event only once, so the data watchers are remembered in `notified` and
+                // left out below.
                 std::mem::swap(&mut self.event_watchers, &mut self.notified);
                 self.consume(Table::Child, path);
                 let notified = &self.notified;

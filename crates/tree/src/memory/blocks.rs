@@ -13,7 +13,8 @@ const PAGES: usize = 512;
 /// Number of pages in one [`PrefaultRange`].
 const PREFAULT_PAGES: usize = 32;
 
-/// Addresses that the loader will write soon.
+/// A range of memory that the snapshot loader will write soon. Another thread can fault its pages
+/// in beforehand, so that the loader does not wait for page faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrefaultRange {
     /// The bytes to fault in.
@@ -26,9 +27,10 @@ pub struct PrefaultRange {
 #[derive(Debug, Default)]
 pub(crate) struct Blocks {
     blocks: Vec<Block>,
-    /// Whether new blocks may be allocated.
+    /// Whether new blocks may be allocated. This is true only while a large snapshot is loaded.
     pub may_grow: bool,
-    /// Ranges that the loader has not collected yet.
+    /// The ranges that should be faulted in next. The snapshot decoder drains this list after each
+    /// batch of nodes, and passes the ranges on to its caller.
     pub to_prefault: Vec<PrefaultRange>,
 }
 
@@ -73,12 +75,15 @@ impl Blocks {
     fn add(&mut self, page_bytes: usize) -> usize {
         let mut memory = BytesMut::with_capacity(PAGES * page_bytes);
         let start = memory.as_ptr().addr();
+        // `split_off` cuts from the end, so the pages are cut in descending order. `take` pops from
+        // this list, and therefore returns them in ascending order of their addresses.
         let free = (0..PAGES).rev().map(|page| memory.split_off(page * page_bytes)).collect();
         self.blocks.push(Block { start, free, used: 0 });
         self.blocks.len() - 1
     }
 
-    /// Takes a page back. A block is freed when its last page comes back.
+    /// Returns a page to the block with this number, from which it was taken. The block's memory is
+    /// freed when none of its pages is in use any more.
     pub(crate) fn recycle(&mut self, mut page: BytesMut, block: u16) {
         let block = &mut self.blocks[usize::from(block)];
         page.clear();

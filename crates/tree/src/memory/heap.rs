@@ -23,14 +23,17 @@ const REGION_BYTES: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 /// The pages of holes are returned to the system each time this many bytes have been freed. Until
 /// then, a hole can be reused without a page fault.
 const DISCARD_INTERVAL_BYTES: usize = 4 << 20;
-/// A hole below this size is used only for a value that nearly fills it. Otherwise the remainder
-/// would be wasted: too short for another value, and too short to return a whole page.
+/// The smallest hole that may be split for a much shorter value. A smaller hole is used only for a
+/// value that nearly fills it. Otherwise the remainder would be wasted: it would be too short for
+/// another value, and too short to return a whole page to the system.
 const MIN_SPLIT_BYTES: usize = 16 << 10;
 
 /// Owned bytes of a fixed length.
 #[derive(Debug)]
 pub(crate) enum Buffer {
+    /// Bytes from the global allocator.
     Boxed(Box<[u8]>),
+    /// Bytes from a [`Heap`].
     Heap(Box<Extent>),
 }
 
@@ -62,7 +65,7 @@ impl DerefMut for Buffer {
     }
 }
 
-/// A used part of a region. Any thread can drop it, which frees it.
+/// A part of a region that holds a value. Dropping the extent, on any thread, turns it into a hole.
 #[derive(Debug)]
 pub(crate) struct Extent {
     heap: Heap,
@@ -80,10 +83,11 @@ impl Drop for Extent {
 #[derive(Clone)]
 pub(crate) struct Heap {
     regions: Arc<Mutex<Regions>>,
-    /// Whether `RLIMIT_DATA` is set. That limit also counts pages that were returned to the system,
-    /// so a hole in a region would use up the limit while the rest of the process cannot reuse it.
-    /// Buffers then come from the global allocator instead, which has only one arena under that
-    /// limit.
+    /// Whether `RLIMIT_DATA` is set. If so, buffers come from the global allocator instead of from
+    /// regions. That limit counts the pages of a hole even after they were returned to the system,
+    /// so holes would use up the limit although the rest of the process cannot reuse them. The
+    /// global allocator has only one arena under that limit, so any thread can reuse its free
+    /// memory.
     has_data_limit: bool,
 }
 
@@ -122,6 +126,8 @@ impl fmt::Debug for Heap {
     }
 }
 
+/// The start of an extent or a hole: the number of its region, counted from 1, and the offset in
+/// that region. Region 0 means that no region has been allocated yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     region: u64,
@@ -134,20 +140,23 @@ impl Position {
     }
 }
 
-/// A region is one allocation, which lives as long as any of its extents and holes.
+/// The state of the allocator. It has no list of regions: the extents and holes are `BytesMut`
+/// handles into their region's allocation, which is freed when the last handle is dropped.
 #[derive(Default)]
 struct Regions {
     /// The part of the newest region that was never used, as spare capacity.
     tail: BytesMut,
     tail_position: Position,
-    /// Where the used part of each older region ends.
+    /// For each region except the newest: the position at which its used part ends. A region is
+    /// entirely free when a single hole reaches from its start to that position.
     ends: BTreeSet<Position>,
-    /// Free parts. No two are adjacent.
+    /// The holes by position. Adjacent holes are always merged.
     holes: BTreeMap<Position, BytesMut>,
+    /// The length and position of each hole, sorted for the best-fit search.
     holes_by_length: BTreeSet<(usize, Position)>,
-    /// Holes that may have resident pages.
+    /// The holes whose pages have not been returned to the system yet.
     dirty_holes: BTreeSet<Position>,
-    /// Bytes freed since pages were last returned.
+    /// The number of bytes freed since the pages of holes were last returned to the system.
     freed_bytes: usize,
 }
 
@@ -216,7 +225,8 @@ impl Regions {
         self.release_if_unused(position.region);
     }
 
-    /// Frees an older region that consists of one hole.
+    /// Frees a region if it holds no value any more. The newest region is never freed, because it
+    /// has no entry in `ends`.
     fn release_if_unused(&mut self, region: u64) {
         let start = Position { region, offset: 0 };
         if let Some(hole) = self.holes.get(&start)
@@ -226,6 +236,8 @@ impl Regions {
         }
     }
 
+    /// Returns the pages of all dirty holes to the system. The holes remain available for new
+    /// values.
     fn discard_dirty_holes(&mut self) {
         for position in mem::take(&mut self.dirty_holes) {
             oxkeeper_kernel::discard_pages(self.holes.get_mut(&position).expect("a hole"));

@@ -10,10 +10,12 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::atomic::{AtomicU8, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The flags of a [`Block`]. They can be set in either order. The block counts in its account once
-/// both are set.
+/// Flag of a [`Block`]: the tree does not hold the bytes, so only replies keep them alive.
 const NOT_IN_TREE: u8 = 1;
+/// Flag of a [`Block`]: a reply has named the account in which the bytes count.
 const HAS_ACCOUNT: u8 = 2;
+/// Both flags. They can be set in either order, and the block counts in its account once both are
+/// set.
 const CHARGED: u8 = NOT_IN_TREE | HAS_ACCOUNT;
 
 /// Counts the memory that queued replies hold. All reactors read it in each iteration of their
@@ -25,11 +27,14 @@ pub struct MemoryAccount {
     bytes: AtomicUsize,
     /// The bytes by which single blocks exceed `max_block_bytes`.
     oversize_bytes: AtomicUsize,
+    /// The cap: the most that one shared allocation (a *block*) adds to `bytes`. Without a cap, a
+    /// single reply that exceeds the server's whole budget could never be delivered.
     max_block_bytes: usize,
 }
 
 impl MemoryAccount {
-    /// Creates an empty account with this cap for [`Self::capped_bytes`].
+    /// Creates an empty account. One shared allocation adds at most `max_block_bytes` to
+    /// [`Self::capped_bytes`].
     pub fn new(max_block_bytes: usize) -> Self {
         Self { bytes: 0.into(), oversize_bytes: 0.into(), max_block_bytes }
     }
@@ -39,7 +44,8 @@ impl MemoryAccount {
         self.capped_bytes() + self.oversize_bytes.load(Relaxed)
     }
 
-    /// Returns the sum in which no single block counts for more than the cap.
+    /// Returns the counted memory, with each shared allocation counted only up to the cap given to
+    /// [`Self::new`].
     #[inline]
     pub fn capped_bytes(&self) -> usize {
         self.bytes.load(Relaxed)
@@ -47,9 +53,12 @@ impl MemoryAccount {
 
     /// Changes the counted size of some unshared memory from `old_bytes` to `new_bytes`.
     pub fn replace(&self, old_bytes: usize, new_bytes: usize) {
+        // If the size shrinks, the difference wraps around, and adding it subtracts.
         self.bytes.fetch_add(new_bytes.wrapping_sub(old_bytes), Relaxed);
     }
 
+    /// Changes the counted size of one block. The part up to the cap counts in `bytes`, and the
+    /// excess in `oversize_bytes`.
     fn replace_block(&self, old_bytes: usize, new_bytes: usize) {
         let old = old_bytes.min(self.max_block_bytes);
         let new = new_bytes.min(self.max_block_bytes);
@@ -73,7 +82,9 @@ impl Block {
         Arc::new(Self { bytes: bytes.into(), account: OnceLock::new(), flags: flags.into() })
     }
 
-    /// Sets a flag. The thread that sets the second one charges the account.
+    /// Sets `NOT_IN_TREE` or `HAS_ACCOUNT`. If exactly the other flag was set before, this call has
+    /// completed the pair, and adds the block to its account. That happens only once, even if two
+    /// threads set the flags at the same time.
     fn set_flag(&self, flag: u8) {
         if self.flags.fetch_or(flag, AcqRel) == CHARGED ^ flag
             && let Some(account) = self.account.get()
@@ -101,6 +112,7 @@ impl Drop for Block {
 #[derive(Clone, Debug)]
 pub struct Shared {
     block: Arc<Block>,
+    /// The offset in the block at which the referenced bytes begin. They reach to the block's end.
     start: usize,
 }
 
@@ -125,12 +137,13 @@ impl Shared {
             .map_or(0, |account| self.block.bytes.len().min(account.max_block_bytes))
     }
 
-    /// Returns a reference without the first `count` bytes; `None` unless some are left.
+    /// Returns a reference to the same bytes without the first `count`. Returns `None` if no byte
+    /// would remain.
     pub fn skip(&self, count: usize) -> Option<Self> {
         (count < self.len()).then(|| Self { block: self.block.clone(), start: self.start + count })
     }
 
-    /// Returns the whole allocation, of which this is a suffix.
+    /// Returns all bytes of the underlying allocation. The referenced bytes are a suffix of them.
     pub fn allocation(&self) -> &[u8] {
         &self.block.bytes
     }
@@ -212,6 +225,7 @@ impl Allocation {
 
 impl Drop for Allocation {
     fn drop(&mut self) {
+        // If replies still hold the bytes, they alone keep them alive from now on.
         if self.is_shared() {
             self.0.set_flag(NOT_IN_TREE);
         }

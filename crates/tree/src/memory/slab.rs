@@ -1,10 +1,13 @@
 //! Storage that grows by segments, so that an insert does not copy existing items.
 
+/// The binary logarithm of [`SEGMENT`]. An item's number shifted right by it is the item's segment.
 const SHIFT: u32 = 12;
 /// Number of items in a segment.
 pub(crate) const SEGMENT: usize = 1 << SHIFT;
 
-/// Items by number. Only the first segment grows by doubling, so that a small slab stays small.
+/// A vector whose items are addressed by a `u32` and stored in segments of [`SEGMENT`] items. The
+/// first segment grows by doubling, so that a small slab stays small. Later segments are allocated
+/// at their full size.
 #[derive(Clone, Debug)]
 pub(crate) struct Slab<T> {
     segments: Vec<Vec<T>>,
@@ -40,8 +43,9 @@ impl<T> Slab<T> {
         number
     }
 
-    /// Frees the memory of a full segment if none of its items is in use. They can then be read
-    /// only by [`Slab::try_get`], until [`Slab::put`] has brought the segment back.
+    /// Frees the memory of a full segment if `is_unused` accepts all its items. Afterwards
+    /// [`Slab::try_get`] returns `None` for these items, and `get` and `get_mut` panic, until
+    /// [`Slab::put`] allocates the segment again.
     pub(crate) fn release(&mut self, segment: usize, is_unused: impl Fn(&T) -> bool) {
         let items = &mut self.segments[segment];
         if items.len() == SEGMENT && items.iter().all(is_unused) {

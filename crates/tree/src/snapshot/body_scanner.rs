@@ -1,5 +1,10 @@
 //! Finds the end of a snapshot's body while it arrives, since leaders send it without its length.
 //! [`crate::snapshot`] reads the content.
+//!
+//! The *body* is the part of a snapshot between its header and its checksums: sessions, ACLs,
+//! nodes, and the path "/" as the terminator. The scanner works in steps. Each step *skips* bytes
+//! whose content does not matter, and then *gathers* the few bytes that it must decode, such as the
+//! next length field.
 
 /// The part of the body that the scanner expects next. The numbers in the variants count the ACLs
 /// and ACL entries that are left, including the current one.
@@ -36,12 +41,14 @@ pub struct MalformedBody;
 
 /// The size of a count or length field.
 const INT_BYTES: usize = 4;
+/// The size of a session's record: an 8-byte id and a 4-byte timeout.
 const SESSION_BYTES: u64 = 8 + 4;
 const ACL_ID_BYTES: u64 = 8;
 const PERMISSIONS_BYTES: u64 = 4;
 /// Length of an ACL's id and a `StatPersisted`.
 const AFTER_DATA_BYTES: u64 = ACL_ID_BYTES + 60;
-/// The path that marks the end.
+/// The path that terminates the body. It cannot be mistaken for the root, whose path in a snapshot
+/// is "".
 const END: &[u8] = b"/";
 
 /// Finds the end of a body.
@@ -117,6 +124,7 @@ impl BodyScanner {
         self.wanted = wanted;
     }
 
+    /// Expects the next of `left` remaining ACLs, or the first node if no ACL remains.
     fn next_acl(&mut self, left: u32) {
         match left {
             0 => self.expect(Part::PathLength, 0, INT_BYTES),
@@ -124,6 +132,8 @@ impl BodyScanner {
         }
     }
 
+    /// Expects the next of `left` remaining entries of the current ACL, or the next ACL if no entry
+    /// remains. `acls` counts the remaining ACLs, including the current one.
     fn next_entry(&mut self, acls: u32, left: u32) {
         match left {
             0 => self.next_acl(acls - 1),
@@ -159,6 +169,8 @@ impl BodyScanner {
             Part::Id { acls, entries } => self.next_entry(acls, entries - 1),
             Part::PathLength => {
                 let length = self.length()?;
+                // Only a path as long as the terminator must be examined. Any other path is
+                // skipped.
                 if length == END.len() as u64 {
                     self.expect(Part::Path, 0, END.len());
                 } else {

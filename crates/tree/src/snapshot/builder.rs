@@ -14,6 +14,7 @@ use oxkeeper_proto::AclList;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::StatPersisted;
 
+/// The number of entries in [`Builder::parents`].
 const CACHED_PARENTS: usize = 1024;
 
 /// Builds a tree from the pieces of a body.
@@ -26,20 +27,23 @@ pub struct Builder {
     last_acl: (i64, u32),
     /// A cache of the paths and slots of recent parents, by a hash of the path.
     parents: Vec<(String, u32)>,
-    /// Collects all nodes for the final index. Until `finish` the tree has the provisional one.
+    /// Collects the hash and slot of every node. `finish` builds the complete index from them, and
+    /// replaces the provisional index with it.
     index: TableBuilder,
-    /// All nodes before this slot are in the provisional index.
+    /// All nodes in lower slots are in the provisional index. This starts at 1, because the root in
+    /// slot 0 is never in an index.
     indexed_until: u32,
     /// For each node with an `ephemeralOwner`: the address of its content, and the number of its
-    /// owner. The decoder keeps the contents until the last piece, so the numbers can only be
-    /// written into them then.
+    /// owner. That number belongs into the content. But the decoder stores the contents, and hands
+    /// them over only with the last piece, so the numbers wait here until then.
     pending_owners: Vec<(u32, u32)>,
 }
 
-/// Guesses from its Stat whether a node has children. A wrong guess only costs time. In a fuzzy
-/// snapshot, the guess misses a parent whose first child was created after the parent was written.
-/// Nodes with czxid 0, such as `/zookeeper`, always count as parents, because they get children
-/// without a change of their Stat.
+/// Guesses from its Stat whether a node has children: creating a child changes the parent's `pzxid`
+/// and `cversion`. Nodes with czxid 0, such as `/zookeeper`, always count as parents, because they
+/// get children without a change of their Stat. In a fuzzy snapshot, the guess misses a parent
+/// whose first child was created after the parent was written. A wrong guess only costs time,
+/// because [`Builder::find`] then indexes all nodes.
 fn is_likely_parent(stat: &StatPersisted) -> bool {
     stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
 }
@@ -126,6 +130,8 @@ impl Builder {
                 Parent::Node(slot) => slot,
                 Parent::OfNode(slot) => self.tree.slots.get(slot).parent,
                 Parent::Unknown(length) => {
+                    // For such a node, `names` has the whole path: the parent's path, a slash, and
+                    // the name. Skip to the name.
                     let path = &names[..length as usize + 1 + node.name_length as usize];
                     names = &names[length as usize + 1..];
                     self.find_parent(&path[..length as usize])?
@@ -149,7 +155,8 @@ impl Builder {
         }
     }
 
-    /// Adds a use of the ACL with this id, and returns its index.
+    /// Counts one more node that uses the ACL with this snapshot id, and returns the ACL's index in
+    /// the tree's table. An id that the snapshot does not define gets an ACL that allows nothing.
     fn acquire_acl(&mut self, id: i64) -> u32 {
         if id == acls::OPEN_ID {
             return acls::OPEN;
@@ -196,6 +203,7 @@ impl Builder {
             let name = self.tree.slots.name(slot).to_vec();
             match self.tree.vacancy(parent, &name) {
                 Ok(vacancy) => self.tree.table.fill(vacancy, slot),
+                // This node is already indexed, because it was a likely parent.
                 Err(earlier) if earlier == slot => {}
                 Err(_) => return Err(LoadError::BadPath(self.tree.path_of(slot))),
             }
@@ -225,6 +233,7 @@ impl Builder {
             ..StatPersisted::default()
         };
 
+        // Only likely parents enter the provisional index. The root is never indexed.
         let vacancy = if parent != NONE && is_likely_parent(&stat) {
             let vacancy = self.tree.vacancy(parent, name.as_bytes());
             Some(vacancy.map_err(|_| LoadError::BadPath(self.tree.path_of(parent) + "/" + name))?)

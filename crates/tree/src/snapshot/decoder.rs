@@ -21,7 +21,8 @@ const PIECE_BYTES: usize = 128 << 10;
 /// overwrites this one.
 const UNNUMBERED: u32 = u32::MAX;
 
-/// Decodes a body, piece by piece.
+/// Decodes the body of a snapshot into batches of nodes, called [`Piece`]s. `A` is the type of the
+/// `prefault` callback of [`Decoder::new`].
 pub struct Decoder<A> {
     pub(super) options: TreeOptions,
     /// If false, only the data of nodes whose path begins with `/zookeeper` is stored.
@@ -33,9 +34,12 @@ pub struct Decoder<A> {
     /// An error after the nodes of the last piece. The next call returns it, so that the builder
     /// can first report an earlier error among those nodes.
     failure: Option<LoadError>,
-    /// Number of nodes so far, which is the number of the next one.
+    /// The number of nodes decoded so far. Nodes are numbered from 0 in the order of the snapshot,
+    /// so this is also the number of the next node.
     nodes: u32,
+    /// The data of all decoded nodes. It is handed to the builder with the last piece.
     contents: Contents,
+    /// Receives the ranges of memory that the decoder will write soon.
     prefault: A,
     /// Path of the last node.
     last_path: String,
@@ -156,6 +160,7 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         };
         let owner_kind = OwnerKind::of(stat.ephemeral_owner, self.options);
 
+        // The first node must be the root, whose path is "". All later paths must contain a slash.
         let (parent_path, name) = match (self.nodes, parent_cache::split(&path)) {
             (0, _) if path.is_empty() => ("", ""),
             (0, _) => return Err(LoadError::NoRoot),
@@ -224,7 +229,9 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
             }
         }
 
-        // The builder will look this parent up. The next siblings refer to that result.
+        // The parent is not an ancestor of the previous node, so the builder must look it up by
+        // path. To avoid a lookup for each following sibling, record the parent as "the parent of
+        // the current node".
         self.branch.clear();
         self.branch.extend([(0, Parent::Node(ROOT)), (path.len(), Parent::OfNode(self.nodes))]);
         self.last_path.clear();

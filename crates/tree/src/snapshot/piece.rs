@@ -28,7 +28,8 @@ pub struct Piece {
     pub(super) data_size: i64,
     /// How many of these nodes count for [`crate::Tree::has_non_ascii_path`].
     pub(super) non_ascii_paths: usize,
-    /// The numbers of those nodes whose data or version is near its limit.
+    /// The nodes whose data length or version is near its limit: which of the two it is, and the
+    /// node's number.
     pub(super) outliers: Vec<(OutlierKind, u32)>,
 }
 
@@ -75,6 +76,7 @@ pub(super) struct DecodedNode {
     /// Address in [`Piece::contents`].
     pub content: u32,
     pub digest: NodeDigest,
+    /// Whether the node has an entry in [`Piece::rare`].
     pub has_rare_fields: bool,
 }
 
@@ -85,9 +87,10 @@ pub(super) struct RareFields {
     pub pzxid: i64,
     pub cversion: i32,
     pub aversion: i32,
+    /// The node's `ephemeralOwner`.
     pub owner: i64,
     pub owner_kind: OwnerKind,
-    /// The length of the node's path, which is added to the total of its owner.
+    /// The length of the node's path. The tree keeps the total length of each owner's paths.
     pub path_bytes: usize,
 }
 

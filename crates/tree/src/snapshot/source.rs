@@ -1,4 +1,7 @@
 //! Reads the fields of a snapshot's body from a buffered reader.
+//!
+//! There are two ways to read a node. The *fast path* ([`NodeBytes::parse`]) borrows a record that
+//! lies completely in the reader's buffer. The *slow path* ([`Source`]) copies field by field.
 
 use super::LoadError;
 use super::piece::Piece;
@@ -12,6 +15,7 @@ pub(super) const TAIL_BYTES: usize = 8 + 60;
 pub(super) struct NodeBytes<'a> {
     pub path: &'a [u8],
     pub data: Option<&'a [u8]>,
+    /// The id of the node's ACL, followed by its Stat.
     pub tail: &'a [u8; TAIL_BYTES],
 }
 
@@ -40,6 +44,7 @@ impl<'a> NodeBytes<'a> {
 /// The slow path: reads fields that may span several refills of the reader's buffer.
 pub(super) struct Source<'r, R> {
     pub reader: &'r mut R,
+    /// The buffer that holds the result of [`Source::bytes`].
     pub scratch: Vec<u8>,
 }
 
@@ -98,6 +103,7 @@ impl<R: io::BufRead> Source<'_, R> {
         Ok(())
     }
 
+    /// Reads a string. A null string becomes the empty string.
     fn text(&mut self) -> Result<Box<str>, LoadError> {
         match self.length("string")? {
             Some(length) => Ok(java_string::decode(self.bytes(length)?).into()),

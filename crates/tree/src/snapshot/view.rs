@@ -17,8 +17,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32, Ordering};
 
-/// The bytes that a finished view had saved. Drop them without the tree's lock, since there may be
-/// many.
+/// The old records that the tree had saved for a view that has now ended. Freeing them can take
+/// long, so drop this value after releasing the tree's lock.
 #[derive(Debug)]
 pub struct SavedBytes {
     _view: Option<ActiveView>,
@@ -28,6 +28,7 @@ pub struct SavedBytes {
 /// records.
 #[derive(Debug)]
 pub struct View {
+    /// Identifies the view's state in the tree, which holds a clone of this pointer.
     identity: Arc<()>,
     zxid: Zxid,
     digest: u64,
@@ -38,9 +39,12 @@ pub struct View {
     paths: Vec<(u32, String)>,
 }
 
+/// The number of entries in [`View::paths`].
 const CACHED_PATHS: usize = 64;
-/// Limits how long one call holds the tree's lock without writing anything. A call may skip as many
-/// vacant slots as it may write bytes, but at least this many.
+/// Skipping vacant slots writes no bytes, so `max_bytes` alone would not limit how long
+/// [`View::next_chunk`] holds the tree's lock. One call therefore skips at most as many vacant
+/// slots as it may write bytes. This constant is the lower bound of that limit, so that a call with
+/// a small `max_bytes` still makes progress.
 const MIN_SKIPPED_VACANT_SLOTS: usize = 4096;
 
 impl View {
@@ -54,11 +58,13 @@ impl View {
         self.digest
     }
 
-    /// Returns how many bytes the tree has saved for this view so far; `None` for another tree.
+    /// Returns how many bytes of old records the tree has saved for this view so far. Returns
+    /// `None` if the view does not belong to `tree`.
     pub fn saved_bytes(&self, tree: &Tree) -> Option<usize> {
         self.index_in(tree).map(|index| tree.views[index].nodes_before.bytes)
     }
 
+    /// Returns the position of this view's state in `tree.views`.
     fn index_in(&self, tree: &Tree) -> Option<usize> {
         tree.views.iter().position(|active| Arc::ptr_eq(&active.identity, &self.identity))
     }
@@ -133,6 +139,7 @@ impl View {
             }
 
             let name = std::str::from_utf8(tree.slots.name(slot)).expect("names are UTF-8");
+            // Extend the parent's cached path to this node's path, write it, and restore it.
             let parent_length = path.len();
             path.push('/');
             path.push_str(name);
@@ -224,6 +231,7 @@ impl Tree {
     pub fn end_view(&mut self, view: View) -> SavedBytes {
         let active = view.index_in(self).map(|index| self.views.swap_remove(index));
         if self.views.is_empty() {
+            // No view needs the old ACLs any more, so unused ones may be freed again.
             self.acls.thaw();
         }
         SavedBytes { _view: active }

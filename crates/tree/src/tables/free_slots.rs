@@ -16,6 +16,8 @@ pub(crate) struct FreeSlots {
 impl FreeSlots {
     /// Adds a number.
     pub(crate) fn insert(&mut self, number: u32) {
+        // Set the number's bit in level 0, and in each higher level the bit of the word just
+        // changed.
         let mut at = number as usize;
         for level in &mut self.levels {
             let word = at / 64;
@@ -31,7 +33,8 @@ impl FreeSlots {
     pub(crate) fn take_next_after(&mut self, after: u32) -> Option<u32> {
         let number = self.find(0, after as usize + 1)?;
 
-        // A level changes only if the word below it has become 0.
+        // Clear the number's bit. If that empties its word, the word's bit in the next higher level
+        // must be cleared too, and so on upwards.
         let mut at = number;
         for level in &mut self.levels {
             let word = at / 64;
@@ -53,7 +56,8 @@ impl FreeSlots {
             return Some(word * 64 + first.trailing_zeros() as usize);
         }
 
-        // The level above says which word is the next one with a set bit.
+        // This word has no set bit at or after `from`. The level above says which later word is the
+        // first with a set bit. The top level has none above it, so it is searched linearly.
         let next = if level + 1 == LEVELS {
             word + 1 + words[word + 1..].iter().position(|w| *w != 0)?
         } else {

@@ -2,12 +2,17 @@
 
 use roaring::RoaringBitmap;
 
+/// The most ids that a set stores without an allocation.
 const INLINE: usize = 3;
 
 /// A set of ids. It takes 16 bytes, plus a bitmap if it outgrows [`INLINE`].
 #[derive(Clone, Debug)]
 pub(crate) enum IdSet {
-    Few { length: u8, ids: [u32; INLINE] },
+    /// The first `length` elements of `ids` are the set, in any order.
+    Few {
+        length: u8,
+        ids: [u32; INLINE],
+    },
     Many(Box<RoaringBitmap>),
 }
 
@@ -86,6 +91,8 @@ impl IdSet {
 
     /// Returns the numbers from `first` on, in ascending order.
     pub(crate) fn ascending_from(&self, first: u32) -> impl Iterator<Item = u32> {
+        // The two variants have different iterator types. To return a single type, both iterators
+        // are optional, and are chained below. Exactly one of them is `Some`.
         let (few, many) = match self {
             IdSet::Few { length, ids } => {
                 let mut sorted = *ids;

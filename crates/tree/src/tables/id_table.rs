@@ -17,15 +17,18 @@ pub(crate) use builder::TableBuilder;
 
 /// Number of buckets in a segment.
 const BUCKETS: usize = 64;
-/// Number of ids in a bucket. Each is in a *place*, with its tag.
+/// The number of *places* in a bucket. A place holds one id and its tag.
 const PLACES: usize = 10;
-/// Number of ids at which a segment is split. Most ids are then still in their [`home`] bucket.
+/// The number of ids at which a segment is split: 7/8 of its places. Up to this load, most ids are
+/// still in their [`home`] bucket.
 const MAX_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
 
 /// Tag of an empty place.
 const EMPTY: u16 = 0;
-/// Each split uses up one bit of the tags, which is then equal for all ids of a segment. After at
-/// most this many splits, the hashes are computed again, and the tags are taken from later bits.
+/// The most splits for which a segment keeps its tags. A split divides the ids by one bit of their
+/// tags, so afterwards that bit is the same for all ids of a segment, and no longer helps to tell
+/// them apart. After this many splits at the latest, the hashes are therefore computed again, and
+/// the tags are taken from later bits.
 const SPLITS_PER_TAG: u8 = 8;
 
 #[derive(Clone, Copy)]
@@ -35,7 +38,8 @@ struct Bucket {
     /// The number of ids that were displaced past this bucket because it was full. If it is 0, a
     /// search can stop here.
     overflow_count: u16,
-    /// A bit for each place whose id belongs to an earlier bucket.
+    /// Bit `i` is set if the id in place `i` is displaced: its home is an earlier bucket, which was
+    /// full.
     displaced: u16,
     ids: [u32; PLACES],
 }
@@ -60,8 +64,9 @@ impl Bucket {
     }
 }
 
-/// A part of the table that is split as a whole. Its metadata is stored apart from the buckets, so
-/// that it stays in the cache and a search waits for memory only once.
+/// A part of the table that is split as a whole. The small fields are stored apart from the
+/// buckets. They therefore stay in the CPU cache, and a search has only one cache miss, for the
+/// bucket.
 #[derive(Clone)]
 struct Segment {
     buckets: Box<[Bucket; BUCKETS]>,
@@ -102,6 +107,8 @@ impl Segment {
             if with_room.is_none() && bucket.tags.contains(&EMPTY) {
                 with_room = Some(at);
             }
+            // The search for an existing id ends at a bucket past which nothing was displaced. The
+            // search for room may have to go further.
             if bucket.overflow_count == 0 && with_room.is_some() {
                 break;
             }
@@ -112,7 +119,7 @@ impl Segment {
     }
 
     /// Puts an id into the first free place at or after the bucket `from`. The buckets from `home`
-    /// up to `from` must be full.
+    /// up to `from` must be full. Each bucket that the id passes counts it in its `overflow_count`.
     fn place(&mut self, home: usize, from: usize, tag: u16, id: u32) {
         let mut at = home;
         while at != from {
@@ -135,15 +142,20 @@ impl Segment {
     }
 
     /// Divides the ids by the next bit of their hashes, and returns the lower and the upper half.
+    /// With `keeps_tags`, the halves reuse the old tags. Otherwise all hashes are computed again,
+    /// and the tags are taken from later bits.
     fn split(&self, keeps_tags: bool, hash_of: &impl Fn(u32) -> u64) -> [Segment; 2] {
         let depth = self.depth;
         let tags_from = if keeps_tags { self.tags_from } else { depth };
         let mut halves = [Segment::new(depth + 1, tags_from), Segment::new(depth + 1, tags_from)];
         halves[0].prefix = self.prefix << 1;
         halves[1].prefix = self.prefix << 1 | 1;
+        // The deciding bit of the hash follows the `depth` common bits. It is also in the tag,
+        // `depth - tags_from` bits after the tag's highest bit.
         let half_of = |tag: u16| usize::from(tag << (depth - tags_from) >> 15);
 
-        // Ids in their home bucket stay there. They go first, so that there is room for them.
+        // An id that is in its home bucket keeps that bucket in its new half. These ids are copied
+        // before the displaced ones, which could otherwise take their places.
         for (at, bucket) in self.buckets.iter().enumerate() {
             let mut counts = [0; 2];
             for place in 0..PLACES {
@@ -186,6 +198,7 @@ fn home(hash: u64) -> usize {
     hash as usize % BUCKETS
 }
 
+/// Returns the highest `count` bits of a hash, which select an entry of the directory.
 #[inline]
 fn leading_bits(hash: u64, count: u8) -> usize {
     // Two shifts, since a single one by 64 (for no bits) would overflow.
@@ -206,6 +219,8 @@ pub(crate) struct Vacancy {
 pub(crate) struct IdTable {
     /// Segment numbers by the leading `depth` bits of the hash.
     directory: Vec<u32>,
+    /// The number of leading bits that index `directory`. It is at least the depth of every
+    /// segment. A segment with a smaller depth has several consecutive entries.
     depth: u8,
     segments: Vec<Segment>,
 }
@@ -267,7 +282,8 @@ impl IdTable {
     /// Returns a place for a new id that is known not to be in the table.
     #[inline]
     pub(crate) fn vacancy_for_new(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> Vacancy {
-        // The first bucket may be full: `Segment::place` skips it.
+        // The home bucket is not checked for room. If it is full, `Segment::place` continues with
+        // the following buckets.
         Vacancy {
             hash,
             segment: self.segment_with_room(hash, hash_of) as u32,
@@ -286,7 +302,7 @@ impl IdTable {
         number
     }
 
-    /// Adds a new id.
+    /// Inserts an id at a vacancy. The table must not have changed since the vacancy was found.
     #[inline]
     pub(crate) fn fill(&mut self, vacancy: Vacancy, id: u32) {
         let segment = &mut self.segments[vacancy.segment as usize];
@@ -310,6 +326,7 @@ impl IdTable {
                 segment.live -= 1;
                 return;
             }
+            // The id was displaced past this bucket, which counted it then.
             bucket.overflow_count -= 1;
             at = (at + 1) % BUCKETS;
         }
@@ -320,6 +337,8 @@ impl IdTable {
     fn split(&mut self, number: usize, hash: u64, hash_of: &impl Fn(u32) -> u64) {
         let depth = self.segments[number].depth;
         assert!(depth < 32, "too many equal hashes");
+        // The segment has only one directory entry, but its halves need one each. So the directory
+        // is doubled.
         if depth == self.depth {
             self.directory = self.directory.iter().flat_map(|s| [*s, *s]).collect();
             self.depth += 1;
@@ -347,14 +366,16 @@ impl IdTable {
         self.segments.len()
     }
 
-    /// Undoes the splits of a segment as long as both halves together are less than half full. To
-    /// shrink the whole table, call this for each number from the last one down: only segments with
-    /// higher numbers than this one get a new number.
+    /// Merges the segment with this number with its *sibling*, the other half of its last split.
+    /// This is repeated as long as both together are at most half full. To shrink the whole table,
+    /// call this for each segment number in descending order, because a merge moves the last
+    /// segment to another number.
     pub(crate) fn merge(&mut self, mut number: usize, hash_of: impl Fn(u32) -> u64) {
         while let Some(&Segment { depth, prefix, live, .. }) =
             self.segments.get(number).filter(|segment| segment.depth > 0)
         {
             let sibling = self.directory[((prefix ^ 1) as usize) << (self.depth - depth)] as usize;
+            // A sibling with another depth has been split further, and cannot be merged yet.
             if self.segments[sibling].depth != depth
                 || live + self.segments[sibling].live > MAX_LIVE / 2
             {

@@ -29,7 +29,8 @@ pub(crate) struct CharsetEvidence {
     pub utf8_epoch: Option<u32>,
     /// The `utf8_epoch` that an earlier run of the server has recorded.
     pub recorded_utf8_epoch: Option<u32>,
-    /// The first transaction of the earliest epoch that has begun since the last match.
+    /// The zxid of the first transaction of the earliest epoch that has begun since a digest last
+    /// matched. Transactions may be missing just before this zxid.
     pub unverified_epoch_start: Option<Zxid>,
     /// Whether there has been a sign of missing transactions since `unverified_epoch_start`.
     has_gap: bool,
@@ -47,7 +48,8 @@ impl CharsetEvidence {
         }
     }
 
-    /// Notes that a transaction changes a znode's `version` or `cversion`.
+    /// Records that a transaction changes a znode's `version` or `cversion`. If the version skips a
+    /// number, the transaction that set that number is missing, which is a sign of a gap.
     #[inline]
     pub(crate) fn record_version(&mut self, before: i32, after: i32) {
         // Negative versions are not checked: after an overflow, ZooKeeper skips the version -1,
@@ -57,12 +59,14 @@ impl CharsetEvidence {
         }
     }
 
-    /// Notes by how much the digests differ after the first transaction of an epoch.
+    /// Checks for a gap after `txn`, the first transaction of an epoch. `difference` is the
+    /// absolute difference between the transaction's digest and the tree's.
     #[cold]
     pub(crate) fn record_first_difference(&mut self, txn: &Txn<'_>, difference: u64) {
         let writes = match txn {
             Txn::CreateSession(_) => 0,
             Txn::CloseSession(Some(txn)) => txn.paths2_delete.as_ref().map_or(0, Vec::len),
+            // This form does not list the deleted ephemerals, so the number of writes is unknown.
             Txn::CloseSession(None) => return,
             Txn::Multi(parts) => parts.len(),
             _ => 1,
@@ -76,8 +80,10 @@ impl CharsetEvidence {
         self.has_gap |= difference >> 32 >= uncertain_nodes;
     }
 
-    /// Returns whether a charset may explain a mismatch with a snapshot's digest. The recorded
-    /// epoch does not count here: a ZooKeeper follower computes that digest in its own charset.
+    /// Returns whether a charset may explain a mismatch with a snapshot's digest.
+    /// `recorded_utf8_epoch` is not consulted, because it describes only the leader's charset. The
+    /// snapshot may have been written by a ZooKeeper follower, which computes the digest in its own
+    /// charset.
     pub(crate) fn may_explain_snapshot_mismatch(&self, zxid: Zxid) -> bool {
         self.paths > 0 && !self.has_gap && self.utf8_epoch != Some(zxid.epoch())
     }
@@ -88,8 +94,9 @@ impl CharsetEvidence {
     }
 }
 
-/// Returns whether a node counts in [`CharsetEvidence::paths`]. Only an ASCII path has as many
-/// bytes as UTF-16 units, which saves the callers a second scan.
+/// Returns whether the node's share in the digest depends on the charset: its path is not ASCII,
+/// and the digest covers it. A path is ASCII exactly if it has as many bytes as UTF-16 units.
+/// Callers already know `utf16_length`, so the path need not be scanned again.
 #[inline]
 pub(crate) fn affects_digest(path: &[u8], utf16_length: i64) -> bool {
     path.len() as i64 != utf16_length && !is_excluded(path)

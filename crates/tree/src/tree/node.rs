@@ -51,7 +51,8 @@ impl<'a> Node<'a> {
         )
     }
 
-    /// Returns the Stat that snapshots and digests contain. Its `cversion` counts creates only.
+    /// Returns the Stat that snapshots and digests contain. Its `cversion` counts only the creates
+    /// of children, whereas the one in [`Node::stat`] also counts deletes.
     #[inline]
     pub fn persisted(&self) -> StatPersisted {
         self.persisted_after(self.modified_stat())
@@ -86,6 +87,8 @@ impl<'a> Node<'a> {
         &self.content
     }
 
+    /// Returns `mzxid`, `mtime` and `version`. They are stored only once they differ from the
+    /// values of a new node.
     #[inline]
     pub(crate) fn modified_stat(&self) -> ModifiedStat {
         self.content.modified_stat().unwrap_or(self.record.initial_modified_stat())
@@ -155,13 +158,16 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// Returns the names of a few hundred children; `None` after the last page. A child never
-    /// changes its page, so it is found once even if the tree changes between two calls.
+    /// Returns one page of the children's names, which has a few hundred names. Pages are numbered
+    /// from 0, and `None` means that `number` is past the last page. A child never moves to another
+    /// page, so a caller that reads all pages sees it once, even if the tree changes between the
+    /// calls.
     pub fn children_page(&self, number: usize) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
         self.extra()?.children.part(number)
     }
 
-    /// Appends the names of the children as a list of strings, in Java's order.
+    /// Appends the names of the children as a Jute list of strings. Up to 1024 names are in the
+    /// order in which ZooKeeper lists them.
     pub fn write_children(&self, out: &mut Vec<u8>) {
         match self.extra() {
             Some(extra) => extra.children.write(out),
@@ -175,7 +181,7 @@ impl<'a> Node<'a> {
         self.tree.owners.get(self.content.owner()).kind
     }
 
-    /// Returns the share of the node in the digest of the tree.
+    /// Returns the node's checksum. The tree's digest is the sum of these checksums.
     #[inline]
     pub fn digest(&self) -> NodeDigest {
         self.record.digest

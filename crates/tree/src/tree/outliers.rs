@@ -12,12 +12,15 @@ use std::collections::BTreeSet;
 /// The bytes of a `getChildren2` reply besides the names: the header, the number of children, and
 /// the Stat.
 pub(crate) const CHILD_LIST_OVERHEAD_BYTES: usize = 16 + 4 + 68;
-/// 90 % of the range of a counter.
+/// A version or sequence counter is an outlier from this value on: 90 % of 2^31, where it
+/// overflows.
 const NEAR_OVERFLOW: u32 = (1 << 31) / 10 * 9;
-/// The most slots that are recorded for each kind.
+/// The most slots that are recorded for each kind. They are only candidates, because the node may
+/// have shrunk or been deleted since.
 const MAX_CANDIDATES: usize = 1024;
 
-/// A quantity of a node that has a limit.
+/// A quantity of a node that has a limit. A node is an *outlier* if the quantity is near that
+/// limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutlierKind {
     /// Bytes of the reply that lists its children.
@@ -34,7 +37,8 @@ impl OutlierKind {
     /// All kinds, in the order of their discriminants.
     pub const ALL: [Self; 4] = [Self::ChildList, Self::Data, Self::Sequence, Self::Version];
 
-    /// Returns the quantity. A counter that has overflowed is 2^31 or more.
+    /// Returns the value of this quantity for a node. Counters are read as unsigned, so a counter
+    /// that has overflowed gives 2^31 or more.
     pub fn of(self, node: Node<'_>) -> u64 {
         match self {
             Self::ChildList => (node.child_list_bytes() + CHILD_LIST_OVERHEAD_BYTES) as u64,
@@ -48,7 +52,8 @@ impl OutlierKind {
     }
 }
 
-/// Reads a counter as unsigned. -1 counts as 0, because it is the version of `/zookeeper/config`.
+/// Reads a counter as unsigned, so that an overflowed counter is larger than any other. The
+/// exception is -1, which counts as 0: `/zookeeper/config` has that version without an overflow.
 #[inline]
 fn counter_value(counter: i32) -> u32 {
     if counter == -1 { 0 } else { counter.cast_unsigned() }
@@ -64,10 +69,11 @@ pub(crate) fn is_near_overflow(counter: i32) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct OutlierSlots {
     slots: BTreeSet<u32>,
-    /// The slot that was recorded last. It saves the search while one node is written repeatedly.
+    /// The slot that was recorded last. If one node is written repeatedly, comparing with this
+    /// field avoids a search in `slots` for each write.
     last: Option<u32>,
-    /// The number of slots that were not recorded because the set was full, since the last
-    /// clean-up.
+    /// How many slots could not be recorded since the last clean-up, because the set was full. It
+    /// wraps to 0 at [`MAX_CANDIDATES`], which allows the next clean-up.
     refused: usize,
 }
 

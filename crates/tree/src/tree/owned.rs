@@ -7,15 +7,17 @@ use crate::znode::slots::NONE;
 use oxkeeper_proto::java_string::is_ascii;
 use oxkeeper_proto::{SessionId, Write as _};
 
-/// A search counts its work in nodes. Building a path counts as one more node for each this many
-/// bytes.
+/// [`Tree::search_reapable`] limits its work by counting visited nodes. Building a long path also
+/// takes time, so each this many bytes of a path count as one more node.
 const PATH_BYTES_PER_NODE: usize = 16;
 
 /// The position of a search for containers and TTL nodes. The tree may change between two steps: a
 /// node that exists throughout is visited once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapCursor {
+    /// The `ephemeralOwner` at which the search continues.
     owner: i64,
+    /// The first slot to visit among the nodes of that owner.
     slot: u32,
 }
 
@@ -71,7 +73,8 @@ impl Tree {
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
     }
 
-    /// `visit` gets the parent's path with a trailing slash, and the name.
+    /// Calls `visit` for each ephemeral node of a session whose path begins with `prefix`. The
+    /// arguments are the parent's path with a trailing slash, and the node's name.
     fn visit_ephemerals(
         &self,
         session: SessionId,
@@ -103,6 +106,8 @@ impl Tree {
                 parent_path.push('/');
 
                 let names = &self.slots.extra(parent).expect("a parent has names").children;
+                // If the parent's path already covers the prefix, all children match. If the prefix
+                // continues beyond the parent's path, names must begin with its remainder.
                 let name_prefix = if parent_path.starts_with(prefix) {
                     Some("")
                 } else {
@@ -127,9 +132,11 @@ impl Tree {
         owner.nodes.iter().next().map(|slot| self.path_of(slot))
     }
 
-    /// Looks at `limit` containers and TTL nodes at most, and adds those to `due` that are due for
-    /// deletion ([`OwnerKind::is_reapable`]). Returns where the search continues; `None` at its
-    /// end.
+    /// Searches for containers and TTL nodes that are due for deletion
+    /// ([`OwnerKind::is_reapable`]), and appends their paths to `due`. One call starts at `from`,
+    /// and examines at most `limit` nodes. Returns the cursor for the next call, or `None` if the
+    /// search is complete. `now_ms` is the wall-clock time. `max_never_used_ms` is how long a
+    /// container that never had a child is kept, with 0 for no limit.
     pub fn search_reapable(
         &self,
         from: ReapCursor,
@@ -146,8 +153,9 @@ impl Tree {
                 }
                 work += 1;
 
-                // The search covers all negative `ephemeralOwner` values. These include the
-                // sessions of servers with an id from 128, whose nodes are skipped.
+                // The search covers all negative `ephemeralOwner` values. The top byte of a session
+                // id is the server id, so sessions of servers with an id of 128 or more are
+                // negative too. Their nodes are skipped.
                 if matches!(owner.kind, OwnerKind::Ephemeral(_)) {
                     break;
                 }

@@ -8,12 +8,14 @@ use crate::znode::slots::NONE;
 use oxkeeper_proto::path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Remembers the parent of the node that was looked up last. Each thread has its own cache. It is
-/// safe to use with any tree, because no two trees have the same generation.
+/// Remembers the parent of the node that was looked up last. Each thread has its own cache. The
+/// cache is ignored unless its *generation* equals the tree's. No two trees ever have the same
+/// generation, so a cache may be used with any tree.
 #[derive(Clone, Debug, Default)]
 pub struct ParentCache {
     /// The parent's path, without a trailing slash.
     path: String,
+    /// The parent's slot.
     slot: u32,
     /// The parent and its ancestors, from the top down and without the root. Each entry is the
     /// length of that node's path, and its slot.
@@ -30,8 +32,8 @@ impl ParentCache {
     }
 }
 
-/// Returns a generation that no tree has had. A tree takes one at its creation, and whenever it
-/// deletes a node that may be in a cache.
+/// Returns a number that no tree has had as its generation. A tree takes a new generation when it
+/// is created, and whenever it deletes a node that may be in a cache. That invalidates all caches.
 pub(crate) fn next_generation() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
@@ -66,7 +68,8 @@ impl Tree {
         self.find_cached(path, parent_cache).map(NodeId)
     }
 
-    /// Works like [`Tree::id_cached`], for the parent of nodes that are searched for next.
+    /// Works like [`Tree::id_cached`], but caches the node itself instead of its parent. Use it if
+    /// the node's children are looked up next.
     #[inline]
     pub fn parent_id_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<NodeId> {
         self.find_parent(path, parent_cache).map(NodeId)
@@ -80,7 +83,8 @@ impl Tree {
         if parent_cache.generation == self.generation
             && let Some(rest) = path.as_bytes().strip_prefix(parent_cache.path.as_bytes())
         {
-            // A create or delete also looks up the parent itself.
+            // If no slash follows the cached path, `path` is either the cached parent itself, which
+            // creates and deletes look up, or has a longer name, such as "/ab" after "/a".
             let Some((b'/', name)) = rest.split_first() else {
                 return if rest.is_empty() {
                     Some(parent_cache.slot)
@@ -130,12 +134,15 @@ impl Tree {
             0
         };
         let is_ancestor = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
+        // Discard the cached nodes that are not on the way to `path`. A node is on the way if its
+        // path lies within the common prefix and ends at a component boundary of `path`.
         while parent_cache.ancestors.pop_if(|(end, _)| !is_ancestor(*end as usize)).is_some() {}
 
         let (start, mut slot) = parent_cache.deepest_ancestor();
         let mut names = bytes[start..].split(|byte| *byte == b'/');
         let mut end = start;
-        // The rest of the path must be empty or begin with a slash.
+        // The rest of the path must be empty or begin with a slash, so its first component must be
+        // empty. `all` then walks down one name at a time, and stops at the first missing node.
         let is_found = names.next() == Some(&[])
             && names.all(|name| {
                 let Some(child) = self.find_child(slot, name) else { return false };

@@ -4,13 +4,14 @@
 use super::{ROOT, Tree};
 use oxkeeper_proto::Zxid;
 
-/// The zxid that marks a placeholder. It is lower than the zxid of any real state, even of one
-/// whose data was lost, so a placeholder never satisfies a wait for a zxid.
+/// The zxid that marks a placeholder. It is lower than the zxid of any real tree, even of a server
+/// that has lost its data. Code that waits until the tree has reached some zxid therefore never
+/// accepts a placeholder.
 const PLACEHOLDER_ZXID: Zxid = Zxid(-2);
 
 impl Tree {
-    /// Returns an empty stand-in for this tree. It keeps the ACL of `/`, which authorises operators
-    /// even while the server is not serving.
+    /// Returns an empty stand-in for this tree. The ACL of `/` is copied into it, because that ACL
+    /// decides who may run admin commands, and these must work while the server has no real tree.
     #[must_use]
     pub fn placeholder(&self) -> Self {
         let root_acl = self.acls.list(self.slots.get(ROOT).acl).clone();

@@ -10,9 +10,11 @@ use std::fmt;
 
 /// Parent of the nodes with quotas.
 pub(crate) const QUOTAS: &str = "/zookeeper/quota";
+/// The names of the two znodes of a quota, which hold its limits and its usage.
 const LIMITS: &str = "zookeeper_limits";
 const STATS: &str = "zookeeper_stats";
 
+// The keys in the data of these znodes.
 const COUNT: &str = "count";
 const BYTES: &str = "bytes";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
@@ -171,7 +173,8 @@ impl QuotaRoots {
         !self.roots.is_empty()
     }
 
-    /// Returns the nearest root at or above a path. The quota of "/" does not count.
+    /// Returns the root of the quota that applies to a path: the path itself, or its nearest
+    /// ancestor with a quota. A quota on "/" is ignored.
     fn nearest_root(&self, path: &str) -> Option<&str> {
         if self.roots.is_empty() {
             return None;
@@ -219,12 +222,14 @@ impl Tree {
         self.quotas.roots.iter().filter_map(|root| self.quota(root))
     }
 
-    /// Returns the roots of the quotas from this one on, in ascending order.
+    /// Returns the root paths of the quotas in ascending order, beginning at `first` or the next
+    /// greater one.
     pub fn quota_roots_from(&self, first: &str) -> impl Iterator<Item = &str> {
         self.quotas.roots.range(first.to_owned()..).map(String::as_str)
     }
 
-    /// Updates the quotas if the created node holds the limits or the usage of one.
+    /// Must be called after a znode was created. A new `zookeeper_limits` node registers its quota,
+    /// and a new `zookeeper_stats` node is filled with the current usage.
     pub(crate) fn quota_created(&mut self, parent_path: &str, name: &str) {
         let Some(root) = parent_path.strip_prefix(QUOTAS) else { return };
         if name == LIMITS {
@@ -234,7 +239,8 @@ impl Tree {
         }
     }
 
-    /// Updates the quotas if the deleted node held the limits of one.
+    /// Must be called after a znode was deleted. Deleting a `zookeeper_limits` node removes its
+    /// quota.
     pub(crate) fn quota_deleted(&mut self, parent_path: &str, name: &str) {
         if name == LIMITS
             && let Some(root) = parent_path.strip_prefix(QUOTAS)
@@ -273,7 +279,8 @@ impl Tree {
         }
     }
 
-    /// Replaces the usage of a quota, without a change of version or zxid and without events.
+    /// Replaces the data of a `zookeeper_stats` node. Each server does this by itself, without a
+    /// transaction, so the node's version and `mzxid` stay the same and no watch fires.
     fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
         self.preserve(slot);
         let old = self.slots.content(self.slots.get(slot));

@@ -9,7 +9,9 @@ use oxkeeper_proto::SessionId;
 /// The position of a walk over all ephemeral nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EphemeralCursor {
+    /// The `ephemeralOwner` at which the walk continues.
     owner: i64,
+    /// The first slot to visit among the nodes of that owner.
     slot: u32,
 }
 
@@ -18,13 +20,15 @@ impl EphemeralCursor {
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
 
-/// Returns how much of a resumable scan's `budget` it takes to visit and copy a path.
+/// Returns the cost of visiting and copying a path: one unit, plus one for each 64 bytes. A
+/// resumable scan subtracts this from its `budget`, and pauses when the budget is 0.
 pub fn path_visit_cost(path: &str) -> usize {
     1 + path.len() / 64
 }
 
 impl Tree {
-    /// Returns the sessions from this id on, with their timeouts in milliseconds.
+    /// Returns the sessions whose id is at least `first`, in ascending order, with their timeouts
+    /// in milliseconds.
     pub fn sessions_from(&self, first: SessionId) -> impl Iterator<Item = (SessionId, i32)> {
         self.sessions.range(first.0..).map(|(id, timeout_ms)| (SessionId(*id), *timeout_ms))
     }
@@ -59,7 +63,8 @@ impl Tree {
         None
     }
 
-    /// Returns the root and the nodes below it on the way to a path, as far as they exist.
+    /// Returns the root, and then the node for each component of `path`. Stops before the first
+    /// node that does not exist.
     pub fn nodes_on_path<'a>(&'a self, path: &'a str) -> impl Iterator<Item = Node<'a>> {
         let mut names = path.strip_prefix('/').into_iter().flat_map(|rest| rest.split('/'));
         let next = move |slot: &u32| self.find_child(*slot, names.next()?.as_bytes());

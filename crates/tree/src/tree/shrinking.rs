@@ -2,10 +2,13 @@
 //!
 //! Nodes keep their slots, since plans and views refer to them. So a segment of 4,096 slots stays
 //! allocated while one of its slots is in use. Everything else shrinks with the number of nodes.
+//!
+//! A *slot* is the numbered entry that holds a node. Node data is stored in *pages*, and the pages
+//! of a loaded snapshot are parts of larger allocations called *blocks*.
 
 use crate::tree::Tree;
 
-/// Segments of the hash table that one step looks at.
+/// The number of hash table segments that one step tries to merge.
 const SEGMENTS_IN_STEP: usize = 16;
 
 /// The next step in shrinking a tree. A cursor stays safe to use after the tree has changed or was
@@ -15,9 +18,11 @@ pub struct ShrinkCursor(Step);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Compacts the data of this segment of slots, and frees the segment if it is empty.
+    /// Handles the segment of slots with this number: moves its nodes' data out of sparse pages,
+    /// and frees the segment if it has no node.
     Records(usize),
-    /// Frees this segment of extra fields if it is unused.
+    /// Frees the segment of extra fields (those that most nodes lack) with this number, if it is
+    /// unused.
     Extras(usize),
     /// Frees this block of pages if less than half of it is used.
     Block(usize),
@@ -32,9 +37,11 @@ impl ShrinkCursor {
 }
 
 impl Tree {
-    /// Takes one step, which copies 16 MiB at most and changes nothing that can be read. Returns
-    /// the next step; `None` at the end.
+    /// Performs one step of shrinking. A step copies at most 16 MiB, and changes nothing that
+    /// clients can see. Returns the cursor for the next step, or `None` if shrinking is complete.
     pub fn shrink(&mut self, ShrinkCursor(step): ShrinkCursor) -> Option<ShrinkCursor> {
+        // The calls in the guards do the work. Each returns false if `at` is past the last segment
+        // or block, and the next phase then begins.
         Some(ShrinkCursor(match step {
             Step::Records(at) if self.slots.shrink_records(at) => Step::Records(at + 1),
             Step::Records(_) => Step::Extras(0),

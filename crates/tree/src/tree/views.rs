@@ -59,7 +59,8 @@ pub(crate) struct ActiveView {
 
 /// The number of consecutive slots that share one hash table (a *shard*) in [`SavedNodes`].
 const SLOTS_PER_SHARD: u32 = 4096;
-/// The most obsolete records that are freed each time a transaction is about to change a slot.
+/// The most saved records that are freed before each change of a slot. A saved record is no longer
+/// needed once the scan has written it.
 const FREE_BATCH: usize = 4;
 /// Length of a node's record without path and data: their lengths, the ACL's id and the Stat.
 const FIXED_RECORD_BYTES: usize = 4 + 4 + 8 + 60;
@@ -78,7 +79,8 @@ pub(crate) struct SavedNodes {
     heap: Heap,
     /// The records by slot. Slot `n` is in shard `n / SLOTS_PER_SHARD`.
     shards: Vec<HashMap<u32, Buffer>>,
-    /// The number of leading shards that the scan has passed and that have been emptied.
+    /// The number of shards, counted from the first, whose records the scan has written and that
+    /// have since been emptied.
     emptied_shards: usize,
     /// The records of the last emptied shard that have not been freed yet. They are dropped a few
     /// at a time, so that no single write pays for a whole shard.
@@ -139,6 +141,8 @@ impl Tree {
             return;
         }
 
+        // A vacant slot is saved as an empty record, so that the scan omits the node that is about
+        // to be created there.
         let mut bytes = Vec::new();
         if !self.slots.get(slot).is_vacant() {
             let path = self.path_of(slot);

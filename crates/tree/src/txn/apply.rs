@@ -3,6 +3,11 @@
 //! Java's snapshots are fuzzy: they may already contain effects of the transactions that are
 //! replayed after them. So a create may find its node, and a delete may find none. Both are handled
 //! as in Java.
+//!
+//! A node's *slot* is its number in the tree, and its *share* is its checksum in the tree's digest.
+//! A *plan* holds the lookups and digests that the leader computed while it prepared a transaction
+//! (see `txn::plan`). Each change is preceded by `preserve`, which saves the old state for the
+//! snapshots that are being written.
 
 use crate::tree::charset;
 use crate::tree::node::stat_of;
@@ -21,17 +26,18 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};
 use std::borrow::Cow;
 
-/// As in ZooKeeper, [`Tree::digest_history`] has one digest for this many zxids.
+/// As in ZooKeeper, [`Tree::digest_history`] records the digest after each zxid that is a multiple
+/// of this number.
 const DIGEST_HISTORY_INTERVAL: i64 = 128;
 const MAX_DIGEST_HISTORY: usize = 1024;
 
 /// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// OK, or the code of an error transaction. In a replay also the reason why the transaction had
-    /// no effect.
+    /// OK, or the code that an error transaction carries. During a replay over a fuzzy snapshot, it
+    /// can also say why the transaction had no effect, such as `NODE_EXISTS`.
     pub err: ErrorCode,
-    /// What the reply contains.
+    /// The values that the reply to the client needs from the tree.
     pub result: OpResult,
     /// Set if the tree's digest differs from that in the transaction.
     pub digest_mismatch: Option<DigestMismatch>,
@@ -42,7 +48,7 @@ pub struct Applied {
 pub struct DigestMismatch {
     /// Transaction after which they differ.
     pub zxid: Zxid,
-    /// Digest in the transaction or snapshot.
+    /// The digest that the transaction or snapshot says the tree should have.
     pub announced: u64,
     /// Digest of the tree.
     pub actual: u64,
@@ -121,12 +127,14 @@ impl<'a> NodePath<'a> {
     }
 }
 
-/// A create of any kind.
+/// The fields that all kinds of create transactions have in common.
 struct Create<'a> {
     path: &'a str,
     data: Option<&'a [u8]>,
     acl: Option<&'a [Acl<'a>]>,
+    /// The parent's `cversion` after this create.
     parent_cversion: i32,
+    /// The node's `ephemeralOwner`: 0, a session id, or the marker of a container or TTL node.
     owner: i64,
 }
 
@@ -134,15 +142,18 @@ struct Create<'a> {
 pub(crate) struct NewChild<'a> {
     pub parent: u32,
     pub path: NodePath<'a>,
-    /// `None` unless a plan has established that the node does not exist.
+    /// The child's precomputed hash, if a plan has established that the node does not exist. With
+    /// `None`, the tree checks for an existing node.
     pub key: Option<ChildKey>,
     pub data: Option<&'a [u8]>,
     /// The node's new share in the digest, from a plan; `None` if it has to be computed.
     pub digest: Option<NodeDigest>,
     /// The index of the node's ACL in the ACL table. The caller has already counted this use.
     pub acl: u32,
+    /// The node's `ephemeralOwner`.
     pub owner: i64,
     pub owner_kind: OwnerKind,
+    /// The parent's `cversion` after this create.
     pub parent_cversion: i32,
 }
 
@@ -171,7 +182,8 @@ impl Tree {
             .digest
             .filter(|digest| digest.version == DIGEST_VERSION)
             .map(|digest| digest.tree_digest as u64);
-        // The digest of an epoch's first transaction can reveal a gap: see `tree::charset`.
+        // A new epoch may follow any zxid, so only the digest of its first transaction can reveal
+        // that transactions before it are missing (see `tree::charset`).
         let first_digest =
             if announced.is_some() && self.begins_epoch(zxid) { announced } else { None };
         if first_digest.is_some() {
@@ -213,7 +225,9 @@ impl Tree {
         Applied { err, result, digest_mismatch }
     }
 
-    /// Returns whether a transaction begins an epoch, and is later than any fuzzy snapshot's end.
+    /// Returns whether a transaction is the first of its epoch. Returns false up to the last zxid
+    /// that a fuzzy snapshot may contain, because the digests of those transactions cannot be
+    /// compared.
     fn begins_epoch(&self, zxid: Zxid) -> bool {
         zxid.epoch() > self.last_zxid.epoch()
             && self.fuzzy_until.is_none_or(|(target, _)| target < zxid)
@@ -282,7 +296,8 @@ impl Tree {
                     is_past_error = true;
                     SubResult { op: OpCode::ERROR, err: ErrorCode(error.err), stat: None }
                 }
-                // As in ZooKeeper, a failed multi applies nothing, and each part has an error code.
+                // As in ZooKeeper, a failed multi applies nothing. The operations before the failed
+                // one report OK, and those after it `RUNTIME_INCONSISTENCY`.
                 _ if has_failed => {
                     let err = if is_past_error {
                         ErrorCode::RUNTIME_INCONSISTENCY
@@ -403,6 +418,8 @@ impl Tree {
         self.create_child(&child, stamp, sink)
     }
 
+    /// Creates a node below an existing parent, and updates the parent, the totals and the quotas.
+    /// Returns the new node's Stat, or `NODE_EXISTS`.
     pub(crate) fn create_child(
         &mut self,
         new: &NewChild<'_>,
@@ -410,6 +427,8 @@ impl Tree {
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
         let NewChild { parent, path, data, .. } = *new;
+        // `vacancy` is the new node's place in the hash table. If the node exists already, it is an
+        // error with that node's slot.
         let ((parent_path, name), vacancy) = match new.key {
             Some(key) => (path.split_at(key.slash as usize), Ok(self.vacancy_for_new(key.hash))),
             // "/" is the root, not a child without a name.
@@ -569,6 +588,7 @@ impl Tree {
             self.delete_descendants(slot);
         }
 
+        // The change is reported with the node's ACL, so clone the ACL before the node is removed.
         let acl = (!sink.is_idle()).then(|| self.node(slot).acl().clone());
         let data_length = self.remove_and_update_totals(slot, path);
         if self.quotas.has_any() {
@@ -602,6 +622,8 @@ impl Tree {
         data_length
     }
 
+    /// Counts the creation or deletion of the node at `path` if it is the znode with ClickHouse
+    /// Keeper's feature flags. See [`Tree::keeper_flags_changes`].
     #[inline]
     fn track_keeper_flags(&mut self, path: NodePath<'_>) {
         if path.bytes == clickhouse::FLAGS_PATH.as_bytes() {
@@ -609,9 +631,10 @@ impl Tree {
         }
     }
 
-    /// Deletes the descendants of a node. Only a replay over a fuzzy snapshot deletes a node with
-    /// children: they belong to a later node at the same path, whose transactions follow and create
-    /// them again. (Java keeps them without a parent.)
+    /// Deletes the descendants of a node that is about to be deleted. A deleted node has children
+    /// only during a replay over a fuzzy snapshot. In that case the path was created again later,
+    /// and the snapshot already contains the children of that later node. The transactions that
+    /// follow create these children again. (ZooKeeper instead keeps them without a parent.)
     fn delete_descendants(&mut self, slot: u32) {
         let mut subtree = Vec::new();
         self.walk(slot, |child| subtree.push(child));
@@ -628,8 +651,10 @@ impl Tree {
         }
     }
 
-    /// Writes the configuration into `/zookeeper/config` without a transaction, as Java's members
-    /// do at their start. The text may differ between servers, and digests do not cover this node.
+    /// Writes the configuration into `/zookeeper/config` without a transaction, as ZooKeeper's
+    /// members do at startup. `version` becomes the node's `mzxid`, and the wall-clock time
+    /// `time_ms` its `mtime`. The text may differ between servers, which is harmless because
+    /// digests do not cover this node.
     pub fn set_config_node(&mut self, config: &str, version: Zxid, time_ms: i64) {
         self.write_config(config, version, time_ms, &mut NoopSink);
     }
@@ -674,6 +699,9 @@ impl Tree {
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
         let slot = self.find_for_write(path).ok_or(ErrorCode::NO_NODE)?;
+        // While no digest has matched in a new epoch, a skipped version is evidence of missing
+        // transactions (see `tree::charset`). `/zookeeper/config` is left out, because it is also
+        // written without transactions.
         if self.charset.unverified_epoch_start.is_some() && path != path::CONFIG {
             let before = self.node(slot).stat().version;
             self.charset.record_version(before, version);
@@ -748,8 +776,8 @@ impl Tree {
         let old = std::mem::replace(&mut self.slots.get_mut(slot).acl, acl);
         self.acls.release(old);
 
-        // A node without extra fields has `aversion` 0 already, and need not get them for that
-        // value.
+        // A node without extra fields has the `aversion` 0. Setting that value changes nothing, and
+        // would only allocate the extra fields.
         if version != 0 || self.slots.extra(slot).is_some() {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
         }
@@ -759,7 +787,9 @@ impl Tree {
         Ok(self.node(slot).stat())
     }
 
-    /// Removes a session. Deletes the listed nodes of any owner, and then all others that it owns.
+    /// Removes a session. First deletes the nodes that the transaction has `listed`, whoever owns
+    /// them, and then all remaining ephemerals of the session. Listed nodes that do not exist are
+    /// ignored.
     fn close_session(
         &mut self,
         session: SessionId,

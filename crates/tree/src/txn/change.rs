@@ -39,7 +39,8 @@ pub trait ChangeSink {
     /// Handles a change that the transaction `zxid` has made. Changes come in order.
     fn change(&mut self, zxid: Zxid, change: &Change<'_>);
 
-    /// Returns whether the sink would ignore any change, so that none has to be reported.
+    /// Returns whether the sink currently ignores all changes. The tree then skips the work of
+    /// building them.
     fn is_idle(&self) -> bool {
         false
     }

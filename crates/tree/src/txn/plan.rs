@@ -21,11 +21,13 @@ use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
 use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One in this many transactions is applied without its plan. A plan supplies the new digest
-/// itself, so comparing that with the transaction's digest does not check the tree. A full apply
-/// computes the changed nodes' digests from the tree.
+/// One in this many transactions is applied without its plan, to check the digest. With a plan, the
+/// tree's new digest and the digest in the transaction come from the same computation, so comparing
+/// them proves nothing. Without a plan, the digests of the changed nodes are computed from the
+/// tree.
 const FULL_APPLY_INTERVAL: i64 = 1024;
 
+/// Whether each plan is checked against the tree. See [`enable_plan_verification`].
 static VERIFIES_PLANS: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 
 /// Compares each plan with the tree from now on, as builds with debug assertions always do. A
@@ -39,6 +41,7 @@ pub fn enable_plan_verification() {
 pub struct ChildKey {
     /// Hash of the parent's slot and the name.
     pub(crate) hash: u64,
+    /// The slot of the parent.
     parent: u32,
     /// Position of the last slash in the path.
     pub(crate) slash: u32,
@@ -61,7 +64,9 @@ pub struct PlannedOp {
 }
 
 impl PlannedOp {
-    /// Creates an entry for a node that is set.
+    /// Creates the plan of a `setData`. `node` is `None` if the node is not in the tree yet,
+    /// because the transaction that creates it has not been applied. `digest` is the node's digest
+    /// afterwards.
     #[inline]
     pub fn set(node: Option<NodeId>, digest: NodeDigest) -> Self {
         Self {
@@ -73,8 +78,8 @@ impl PlannedOp {
         }
     }
 
-    /// Creates an entry for a node that is created. `key` is `None` if the creation of its parent
-    /// is pending.
+    /// Creates the plan of a create. `key` is `None` if the parent is not in the tree yet, because
+    /// the transaction that creates it has not been applied.
     #[inline]
     pub fn create(key: Option<ChildKey>, digest: NodeDigest, parent_digest: NodeDigest) -> Self {
         let ChildKey { hash, parent, slash } =
@@ -82,12 +87,12 @@ impl PlannedOp {
         Self { hash, slash, slot: parent, digest, parent_digest }
     }
 
-    /// Creates an entry for a node that is deleted.
+    /// Creates the plan of a delete. `node` is `None` if the node is not in the tree yet.
     pub fn delete(node: Option<NodeId>, parent_digest: NodeDigest) -> Self {
         Self { parent_digest, ..Self::set(node, NodeDigest::default()) }
     }
 
-    /// Creates an entry for a check, which concerns no node.
+    /// Creates the plan of a `check`, which changes no node.
     pub fn check() -> Self {
         Self::set(None, NodeDigest::default())
     }
@@ -96,7 +101,7 @@ impl PlannedOp {
 /// The lookups and digests that the leader has computed for a transaction.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Number of the tree in which the slots are valid.
+    /// The `number` of the tree for which the plan was made. The slots are valid only in that tree.
     tree: u64,
     /// By how much the digest of the tree grows, modulo 2^64.
     digest_change: u64,
@@ -163,7 +168,8 @@ impl Tree {
     ) -> Option<DigestMismatch> {
         let planned_digest = self.digest.wrapping_add(plan.digest_change);
         let verifies = VERIFIES_PLANS.load(Ordering::Relaxed);
-        // The plan has the new digest, so the tree computes its own only to verify it.
+        // The plan contains the new digest. The tree therefore computes the digest itself only if
+        // it has to verify the plan.
         self.updates_digest = self.options.digest_enabled && verifies;
 
         let stamp = TxnStamp { zxid: header.zxid, time: header.time };
@@ -197,6 +203,7 @@ impl Tree {
                 Zxid(header.zxid)
             );
             self.digest = planned_digest;
+            // The digest is the last field of a serialised transaction.
             let digest = payload
                 .last_chunk::<DIGEST_LENGTH>()
                 .and_then(|bytes| TxnDigest::read(&mut Reader::new(bytes)).ok());

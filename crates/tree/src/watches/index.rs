@@ -11,6 +11,8 @@
 //! Relaxed atomics are sufficient here: watches are added under the tree's read lock and fired
 //! under its write lock, so that lock orders an addition before the lookup. A removal may race with
 //! a lookup, which only causes a needless search of a front.
+//!
+//! A *front* is the state of one client I/O thread, which has its own watch table.
 
 use super::{hash, parent};
 use crate::txn::change::Change;
@@ -23,7 +25,8 @@ use std::sync::{Mutex, MutexGuard};
 
 /// A hash table with at most this capacity is never shrunk.
 const MIN_CAPACITY: usize = 64;
-/// Replaces a front's number if several watch the path: see [`Paths::sets`].
+/// The value in [`Paths::fronts`] that means that the key's fronts are in [`Paths::sets`]. It is
+/// used once a key has been added a second time.
 const SEVERAL: u8 = u8::MAX;
 /// The number of counters in [`WatchIndex::recursive_lengths`]. A path uses the counter at its
 /// length modulo this number.
@@ -47,10 +50,11 @@ impl Kind {
 #[derive(Debug)]
 pub struct WatchIndex {
     pub(super) hasher: SeededState,
-    /// The fronts that have any path, by [`Kind`].
+    /// For each [`Kind`], the set of fronts that watch at least one path of that kind.
     active: [AtomicU64; 3],
-    /// Numbers of recursively watched paths by their length, which rules out most ancestors of a
-    /// changed znode without hashing them.
+    /// Counts the recursively watched paths by their length. A change must look up each ancestor of
+    /// its znode. If the counter for an ancestor's length is 0, that ancestor is skipped without
+    /// being hashed.
     recursive_lengths: [AtomicU32; LENGTH_CLASSES],
     /// The paths, divided into 256 shards by eight bits of their hash. Fronts therefore seldom wait
     /// for the same lock, and a growing hash table moves only a small part of the paths.
@@ -61,6 +65,7 @@ pub struct WatchIndex {
 #[repr(align(64))]
 struct Shard(Mutex<Paths>);
 
+/// The watched paths of one shard.
 #[derive(Debug, Default)]
 struct Paths {
     /// The front that watches each path, or [`SEVERAL`].
@@ -68,13 +73,14 @@ struct Paths {
     /// The set of fronts for each key that is marked [`SEVERAL`]. A key stays here until no front
     /// watches it.
     sets: HashMap<Key, u64>,
-    /// Hash collisions within one front: a key and the front's number for each path after the first
-    /// that the front has under this key. The front stays registered until all these paths are
-    /// removed.
+    /// Records hash collisions within one front. If a front adds a key that it already has, the key
+    /// and the front's number are appended here. A removal takes such an entry away first, so the
+    /// front stays registered until all its paths with that key are removed.
     collisions: Vec<(Key, u8)>,
     /// Numbers of keys, by [`Kind`].
     counts: [usize; 3],
-    /// Number of paths that have keys of both [`Kind::Data`] and [`Kind::Child`].
+    /// The number of paths that have keys of both [`Kind::Data`] and [`Kind::Child`]. It is
+    /// subtracted so that such a path counts once in the total.
     overlap_count: usize,
 }
 
@@ -86,6 +92,8 @@ struct Key([u8; 7]);
 impl Key {
     #[inline]
     fn new(kind: Kind, hash: u64) -> Self {
+        // Replace the two lowest bits of the hash with the kind, which goes on top. The lowest byte
+        // of the result selects the shard (see `lock_shard`), so the key need not store it.
         let [_shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
         Self(key)
     }
@@ -233,6 +241,7 @@ impl Paths {
         self.counts[other as usize] > 0 && self.fronts.contains_key(&Key::new(other, hash))
     }
 
+    /// Returns the set of fronts that have the key.
     fn get(&self, key: Key) -> u64 {
         match self.fronts.get(&key) {
             None => 0,
@@ -241,7 +250,7 @@ impl Paths {
         }
     }
 
-    /// Returns whether the key is new.
+    /// Registers a front under a key. Returns true if no front had the key before.
     fn add(&mut self, key: Key, front: u8) -> bool {
         let before = match self.fronts.entry(key) {
             Entry::Occupied(mut entry) => entry.insert(SEVERAL),
@@ -251,6 +260,8 @@ impl Paths {
             }
         };
 
+        // If `before` was already `SEVERAL`, the set exists. Otherwise `before` is the only front
+        // so far.
         let set = self.sets.entry(key).or_insert_with(|| 1 << before);
         if *set & 1 << front != 0 {
             self.collisions.push((key, front));
@@ -259,7 +270,7 @@ impl Paths {
         false
     }
 
-    /// Returns whether no front has the key any more.
+    /// Unregisters a front from a key. Returns true if no front has the key any more.
     fn remove(&mut self, key: Key, front: u8) -> bool {
         if let Some(at) = self.collisions.iter().position(|other| *other == (key, front)) {
             self.collisions.swap_remove(at);
@@ -279,6 +290,7 @@ impl Paths {
     }
 }
 
+/// Removes a key, and shrinks the map if less than an eighth of its capacity is in use.
 fn remove_and_shrink<V>(map: &mut HashMap<Key, V>, key: Key) {
     map.remove(&key);
     if map.capacity() > MIN_CAPACITY.max(map.len() * 8) {

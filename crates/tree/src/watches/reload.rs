@@ -31,8 +31,9 @@ impl WatchKinds {
 }
 
 impl Watches {
-    /// Returns all watches of a watcher, each with a small number that identifies its path. Unlike
-    /// the reports, this does not work in batches: no client is served during a reload.
+    /// Returns an entry for each path that a watcher watches: the path's id in this table, the
+    /// path, and the kinds of watches. Unlike the reports, this need not work in batches, because
+    /// no client is served during a reload.
     pub fn watches_of(&self, watcher: u32) -> impl Iterator<Item = (u32, &str, WatchKinds)> {
         let ids = self
             .watchers
@@ -42,7 +43,9 @@ impl Watches {
         ids.filter_map(move |id| {
             let watched = self.paths.get(id);
             let has = KINDS.map(|(table, mode)| watched.contains(table, mode, watcher));
+            // Folding from the right puts the first kind into the lowest bit.
             let bits = has.into_iter().rfold(0, |bits, has| bits << 1 | u8::from(has));
+            // A path whose watches have all fired has no bit set, and is skipped.
             Some((id, &*watched.path, WatchKinds::from_bits(bits)?))
         })
     }

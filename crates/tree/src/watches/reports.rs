@@ -1,6 +1,10 @@
 //! Watch statistics and listings for admin commands such as `wchs`, `wchc` and `wchp`. Counts are
 //! maintained incrementally. Lists are read in batches, between which the caller may release its
 //! lock.
+//!
+//! A *watcher* is a client connection. A listing takes a `budget` of work, from which it subtracts
+//! a cost for each path, by the path's length and its number of watchers. It pauses when the budget
+//! is 0.
 
 use super::{Kind, Mode, Table, WatchedPath, Watches};
 use crate::tables::id_set::IdSet;
@@ -9,10 +13,11 @@ use crate::tree::reports::path_visit_cost;
 /// Counts for `wchs`. As in Java they cover the data table only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchSummary {
-    /// Number of watchers. As in Java, one whose watches have all fired still counts, and one that
-    /// has removed its last watch does not.
+    /// The number of connections with watches. As in ZooKeeper, a connection still counts after all
+    /// its watches have fired, but not after it has removed its last watch with `removeWatches`.
     pub connections: usize,
-    /// Number of watched paths: those of all fronts that share an [index](super::WatchIndex).
+    /// The number of distinct watched paths. If this table has joined an
+    /// [index](super::WatchIndex), the number covers all tables in that index.
     pub paths: usize,
     /// Number of pairs of a watcher and a path.
     pub watches: usize,
@@ -58,7 +63,7 @@ impl Watches {
         }
     }
 
-    /// Returns a watcher's share of [`Self::watch_count`].
+    /// Returns the number of a watcher's watches, counted as in [`Self::watch_count`].
     pub fn watch_count_of(&self, watcher: u32) -> usize {
         self.watchers
             .get(watcher as usize)
@@ -104,8 +109,9 @@ impl Watches {
         }
     }
 
-    /// Returns paths of a watcher in both tables, examining at most `limit`. Some of those may
-    /// have fired, so the result can be shorter than both `limit` and [`Self::watch_count_of`].
+    /// Returns some of the paths that a watcher watches, in either table. It examines at most
+    /// `limit` entries of the watcher's set, and skips those whose watch has already fired. The
+    /// result can therefore be shorter than both `limit` and [`Self::watch_count_of`].
     pub fn sample_paths_of(&self, watcher: u32, limit: usize) -> impl Iterator<Item = &str> {
         let ids = self
             .watchers

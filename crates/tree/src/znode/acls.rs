@@ -22,6 +22,7 @@ const FREED_AT_THAW: usize = 4096;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
+    /// The id by which nodes refer to this ACL in a snapshot.
     pub id: i64,
     pub list: AclList,
     /// False if a node in a snapshot refers to this id, but the snapshot's table does not contain
@@ -36,19 +37,22 @@ pub(crate) struct Entry {
 pub(crate) struct Acls {
     /// `None` marks a free entry.
     entries: Vec<Option<Entry>>,
+    /// The indexes of the free entries.
     free: Vec<u32>,
     /// Finds the index of an entry by the hash of its list. Each node may have an ACL of its own,
     /// so this table can be as large as the tree, and must grow without rehashing everything at
     /// once.
     by_list: IdTable,
     hasher: SeededState,
-    /// Index of the last acquired ACL. Most nodes have the same one as the node before.
+    /// The index that [`Acls::acquire`] returned last. Most new nodes have the same ACL as the
+    /// previous one, so comparing with this entry first usually saves a lookup.
     recent: u32,
     /// The highest snapshot id so far. A new ACL gets the next one.
     last_id: i64,
     /// Number of entries with `is_known`, without the open ACL.
     known: u32,
-    /// While a view reads the table, entries below this index do not change.
+    /// While a view is open: the length of `entries` when the latest view began. The entries below
+    /// that index must not change. `None` if the table is not frozen.
     frozen: Option<u32>,
     /// Entries that have lost their last use during a view, and are not freed yet.
     unused: Vec<u32>,
@@ -141,6 +145,8 @@ impl Acls {
         let entry = self.entries[index as usize].as_mut().expect("a used ACL is in the table");
         entry.uses -= 1;
         if entry.uses == 0 {
+            // A view may still have to write an entry below the frozen index, so such an entry is
+            // only queued. Without a view, also free one entry that `thaw` has left in the queue.
             match self.frozen {
                 Some(below) if index < below => self.unused.push(index),
                 Some(_) => self.drop_unused(index),
@@ -188,19 +194,21 @@ impl Acls {
         self.free.push(index);
     }
 
-    /// Returns the number of ACLs in the table of a snapshot.
+    /// Returns the number of ACLs that a snapshot taken now would contain.
     pub(crate) fn known_count(&self) -> u32 {
         self.known
     }
 
-    /// Keeps all present ACLs at their indexes until [`Acls::thaw`]. Returns the end of these
-    /// indexes.
+    /// Keeps all present ACLs at their indexes until [`Acls::thaw`]. Returns the current length of
+    /// the table, up to which the new view must write it.
     pub(crate) fn freeze(&mut self) -> u32 {
         let below = self.entries.len() as u32;
         self.frozen = Some(below);
         below
     }
 
+    /// Ends the freeze, and frees up to [`FREED_AT_THAW`] of the entries that became unused
+    /// meanwhile.
     pub(crate) fn thaw(&mut self) {
         self.frozen = None;
         self.drop_some_unused(FREED_AT_THAW);
@@ -218,7 +226,9 @@ impl Acls {
         self.entries[index as usize].as_ref().filter(|e| e.is_known && e.id != OPEN_ID)
     }
 
-    /// Adds an entry from the table of a snapshot, without a use. Two ids may have the same list.
+    /// Adds an entry from the ACL table of a snapshot, and returns its index. No node uses it yet.
+    /// A snapshot may have the same list under two ids. Both entries are then kept, but `by_list`
+    /// finds only the later one.
     pub(crate) fn load(&mut self, id: i64, list: AclList) -> u32 {
         self.last_id = self.last_id.max(id);
         let hash = self.hasher.hash_one(&list);
@@ -234,7 +244,8 @@ impl Acls {
     /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing,
     /// except to a superuser. (Java fails when a client accesses such a node.)
     pub(crate) fn load_unknown(&mut self, id: i64) -> u32 {
-        // A new ACL with this id would apply to the node after the next snapshot and restart.
+        // Reserve the id. The node keeps it in later snapshots, so if a new ACL got the same id,
+        // that ACL would apply to the node after the next restart.
         self.last_id = self.last_id.max(id);
 
         let nothing: AclList =

@@ -19,29 +19,33 @@ use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Write as _, java_string};
 use std::sync::{Mutex, MutexGuard};
 
-/// An *entry* is a name after its length, which has this many bytes.
+/// The size of the length field before each name. The length field and the name together are an
+/// *entry*.
 const LENGTH_BYTES: usize = 4;
 /// Binary logarithm of [`CHUNK_BYTES`].
 const CHUNK_BITS: u32 = 13;
 /// The most bytes of a chunk. A longer name has a chunk of its own.
 const CHUNK_BYTES: usize = 1 << CHUNK_BITS;
-/// Number of chunks that positions can express. Names beyond these 2 GiB are *singles*, with an
-/// allocation each.
+/// The most chunks that a position can address, which hold 2 GiB. Each further name is a *single*:
+/// an entry in an allocation of its own.
 const MAX_CHUNKS: usize = if cfg!(test) { 4 } else { 1 << (31 - CHUNK_BITS) };
-/// Set in the position of a single.
+/// The bit that marks a position as that of a single. The other bits are its index in
+/// [`Many::singles`].
 const IS_SINGLE: u32 = 1 << 31;
-/// Set in the length of a removed name.
+/// The bit in an entry's length field that marks the name as removed.
 const IS_REMOVED: u32 = 1 << 31;
 /// A chunk with no more removed bytes than this is not compacted.
 const MAX_IGNORED_BYTES: usize = 64;
 
-/// Single names in a part of the list ([`ChildNames::part`]).
+/// The number of singles that [`ChildNames::part`] returns as one part.
 const SINGLES_IN_PART: usize = 256;
 
-/// Number of names up to which a list is sorted.
+/// The most names that are sorted into ZooKeeper's order. A longer list is sent in the order in
+/// which it is stored.
 const MAX_SORTED: usize = 1024;
-/// A list with more names caches its sort order even if it fits into one chunk, because each
-/// watcher of a directory lists it after each change.
+/// The most names in a list without caches. A longer list caches its sort order even if it fits
+/// into one chunk. Each watcher of a node lists the children after each change, and would otherwise
+/// sort them again.
 const MAX_UNCACHED: u32 = 64;
 /// Up to this many sort keys are kept on the stack.
 const MAX_INLINE_KEYS: usize = 32;
@@ -74,21 +78,26 @@ enum Names {
     Many(Box<Many>),
 }
 
+/// A long list of names, with its caches.
 #[derive(Clone, Debug)]
 struct Many {
     chunks: Vec<Chunk>,
-    /// See [`ChildNames::bytes`].
+    /// The total length of the entries that are not removed.
     bytes: usize,
-    /// Chunk that takes new names.
+    /// The number of the chunk to which new names are appended.
     open: u32,
-    /// Chunks with room, which are filled again.
+    /// The chunks that have room again after a compaction. When the open chunk is full, one of
+    /// these is opened before a new chunk is allocated.
     spare: Vec<u32>,
-    /// Entries beyond [`MAX_CHUNKS`]; empty if removed.
+    /// The entries that did not fit into [`MAX_CHUNKS`] chunks. A removed one is an empty slice.
     singles: Vec<Box<[u8]>>,
+    /// The indexes of the removed entries in `singles`.
     free_singles: Vec<u32>,
-    /// The list as replies contain it, until the last of them is sent or the names change.
+    /// The encoded list, which all unsent replies share. It is forgotten when the last of these
+    /// replies is sent, or when the names change.
     encoded: Cached<SharedCache>,
-    /// The [`sort_key`] of each name in ascending order; empty if they are not known.
+    /// The [`sort_key`] of each name in ascending order. It is empty until a reader has sorted the
+    /// names.
     order: Cached<Vec<u64>>,
 }
 
@@ -108,6 +117,7 @@ impl<T> Cached<T> {
     }
 }
 
+/// A clone starts with an empty cache.
 impl<T: Default> Clone for Cached<T> {
     fn clone(&self) -> Self {
         Self::default()
@@ -274,7 +284,8 @@ impl ChildNames {
         }
     }
 
-    /// Removes the name at a position. Returns the number of a chunk that should be compacted.
+    /// Removes the name at a position. If the name's chunk now consists mostly of removed names,
+    /// returns the chunk's number. The caller should then [compact](ChildNames::compact) it.
     pub(crate) fn remove(&mut self, at: u32) -> Option<u32> {
         self.count -= 1;
         if self.count == 0 {
@@ -370,6 +381,7 @@ impl ChildNames {
                 self.write_in_order(&order, out);
             }
             (2..=MAX_SORTED, Names::One(_)) => {
+                // Keep the sort keys on the stack if they fit, and allocate otherwise.
                 let mut few = [0; MAX_INLINE_KEYS];
                 let mut more = Vec::new();
                 let order = few.get_mut(..count).unwrap_or_else(|| {
@@ -389,7 +401,8 @@ impl ChildNames {
             }
         }
 
-        // Names are stored in UTF-8, but ZooKeeper sends these characters as surrogate pairs.
+        // Names are stored in UTF-8, but ZooKeeper sends a character beyond U+FFFF as a surrogate
+        // pair. So the names just written are taken back and encoded again.
         if self.has_wide {
             let names = out.split_off(start);
             for entry in entries(&names) {
@@ -426,6 +439,7 @@ impl ChildNames {
 
     fn write_in_order(&self, keys: &[u64], out: &mut Vec<u8>) {
         for key in keys {
+            // The low 32 bits of a sort key are the name's position.
             out.extend_from_slice(self.entry(*key as u32));
         }
     }
@@ -467,7 +481,8 @@ impl ChildNames {
         let chunks = self.chunks();
         let singles = self.singles();
 
-        // Singles exist only after the last possible chunk, so their part numbers are stable.
+        // Each chunk is one part, and the parts of the singles follow. Singles exist only when no
+        // chunk can be added any more, so their part numbers never shift.
         let first = number.saturating_sub(chunks.len()) * SINGLES_IN_PART;
         let chunk = chunks.get(number);
         if chunk.is_none() && first >= singles.len() {
@@ -507,6 +522,7 @@ fn sort_key(name: &[u8], at: u32, bits: u8) -> u64 {
 /// Computes `String.hashCode`, mixed as in `HashMap`. The lowest bits are the bucket.
 fn java_hash(name: &[u8]) -> u32 {
     let hash = if name.is_ascii() {
+        // Java computes `hash * 31 + byte` for each byte. This does four such steps at once.
         let (fours, rest) = name.as_chunks::<4>();
         let by_four = |hash: u32, four: &[u8; 4]| {
             let [a, b, c, d] = four.map(u32::from);

@@ -24,9 +24,10 @@ const UNIT: usize = 8;
 /// Binary logarithm of the units in a page.
 const PAGE_BITS: u32 = 13;
 const PAGE_BYTES: usize = UNIT << PAGE_BITS;
-/// From this number of pages, a tree that is being loaded takes its memory in blocks.
+/// Once a tree that is being loaded has this many pages, further pages are cut from large blocks
+/// (see `memory::blocks`) instead of being allocated one by one.
 const MANY_PAGES: usize = 128;
-/// Longer contents have an allocation of their own.
+/// The size of the largest cell in bytes. A longer content has an allocation of its own.
 pub(crate) const MAX_CELL: usize = 4096;
 /// Number of size classes.
 const SIZES: usize = 64;
@@ -40,18 +41,20 @@ const NULL: u32 = 1;
 /// allocation. The lower addresses cover 28 GiB of cells. Once they are used up, short contents get
 /// separate allocations too.
 const ALLOCATED: u32 = 7 << 29;
-/// Address without a content.
+/// The address that stands for "no content", as in a vacant slot.
 pub(crate) const NO_ADDRESS: u32 = u32::MAX;
 
 /// The data is null. This and the next three constants are the flags in a content's first byte.
 const IS_NULL: u8 = 1;
 /// The length of the data has four bytes instead of one.
 const IS_LONG: u8 = 2;
-/// `mzxid`, `mtime` and version follow.
+/// The content includes `mzxid`, `mtime` and `version`. Without this flag, they are those of a new
+/// node.
 const IS_MODIFIED: u8 = 4;
-/// The number of the owner follows.
+/// The content includes the number of the node's owner. Without this flag, the node is persistent.
 const IS_OWNED: u8 = 8;
-/// Length of the optional fields, indexed by [`IS_MODIFIED`] and [`IS_OWNED`].
+/// The length of the optional fields for each combination of flags: neither, [`IS_MODIFIED`],
+/// [`IS_OWNED`], both.
 const FIELDS_BYTES: [usize; 4] = [0, MODIFIED_BYTES, OWNER_BYTES, MODIFIED_BYTES + OWNER_BYTES];
 const MODIFIED_BYTES: usize = 8 + 8 + 4;
 const OWNER_BYTES: usize = 4;
@@ -71,6 +74,8 @@ pub(crate) struct ModifiedStat {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewContent<'a> {
     pub data: Option<&'a [u8]>,
+    /// `None` if `mzxid`, `mtime` and `version` are still those from the node's creation, and need
+    /// not be stored.
     pub modified: Option<ModifiedStat>,
     /// Number of the owner in [`owners::Owners`].
     pub owner: u32,
@@ -102,6 +107,7 @@ fn header_bytes(flags: u8) -> usize {
 
 #[inline(always)]
 fn fields_bytes(flags: u8) -> usize {
+    // `IS_MODIFIED` and `IS_OWNED` are bits 2 and 3, which together form the index.
     FIELDS_BYTES[usize::from(flags >> 2 & 3)]
 }
 
@@ -173,7 +179,7 @@ impl<'a> Content<'a> {
 /// need, so that more of that vector fits into the CPU cache.
 #[derive(Clone, Copy, Debug)]
 struct Page {
-    /// Its size class.
+    /// The size class of the page's cells. [`size_bytes`] gives their length.
     size: u8,
     /// Whether the page is in [`Size::open`].
     is_open: bool,
@@ -185,7 +191,7 @@ struct Page {
     /// Head of the free list: the offset of a free cell in units, plus 1; or 0 for none. Each free
     /// cell begins with the next such number.
     free: u16,
-    /// Block of the page's memory, or [`NO_BLOCK`].
+    /// The number of the block from which the page's memory was cut, or [`NO_BLOCK`].
     block: u16,
 }
 
@@ -213,8 +219,9 @@ const NO_BLOCK: u16 = u16::MAX;
 /// The pages of a size class.
 #[derive(Clone, Debug, Default)]
 struct Size {
+    /// Whether a page of this size class has ever been created.
     has_pages: bool,
-    /// Pages that may have room.
+    /// The numbers of the pages that may have a free cell. New cells are taken from the last one.
     open: Vec<u32>,
 }
 
@@ -229,11 +236,13 @@ pub(crate) struct Contents {
     heap: Heap,
     /// The contents that are not in a cell.
     allocated: Slab<Option<Allocation>>,
+    /// The numbers of the unused entries in `allocated`.
     free_allocated: Vec<u32>,
 }
 
 impl Default for Contents {
     fn default() -> Self {
+        // Page 0 holds the two shared contents, `EMPTY` and `NULL`.
         let mut first = BytesMut::zeroed(2 * UNIT);
         first[NULL as usize * UNIT] = IS_NULL;
         Self {
@@ -256,12 +265,15 @@ impl Default for Contents {
 }
 
 /// Returns the smallest size class for this length. The first 32 classes are the multiples of 8 up
-/// to 256 bytes. After them, each doubling has eight.
+/// to 256 bytes. Above that, each range from one power of two to the next is divided into eight
+/// classes of equal width.
 #[inline]
 fn size_for(length: usize) -> usize {
     if length <= 256 {
         return length.div_ceil(UNIT) - 1;
     }
+    // `doubling` is 0 for 257 to 512 bytes, 1 for 513 to 1024, and so on. That range begins after
+    // `256 << doubling`, and its classes are `1 << (5 + doubling)` bytes apart.
     let doubling = (length - 1).ilog2() as usize - 8;
     32 + doubling * 8 + ((length - 1 - (256 << doubling)) >> (5 + doubling))
 }
@@ -299,6 +311,7 @@ impl Contents {
         let flags = new.flags();
         let header = header_bytes(flags);
         let length = header + fields_bytes(flags) + data.len();
+        // The content has neither data nor optional fields, so one of the two shared cells is used.
         if length == SHORT_HEADER_BYTES {
             self.free(old);
             return if new.data.is_some() { EMPTY } else { NULL };
@@ -356,6 +369,7 @@ impl Contents {
         let (number, start) = split_address(at);
         let page = &mut self.pages[number];
         let bytes = &mut self.bytes[number];
+        // Push the cell onto the page's free list.
         bytes[start..start + 2].copy_from_slice(&page.free.to_le_bytes());
         page.free = (start / UNIT) as u16 + 1;
         page.used -= 1;
@@ -423,7 +437,8 @@ impl Contents {
         ALLOCATED + number
     }
 
-    /// Returns a free cell. `None` if there can be no further page.
+    /// Allocates a cell of a size class, and returns its address. Returns `None` if that needs a
+    /// new page and the addresses for pages are used up.
     fn allocate_cell(&mut self, size: usize) -> Option<u32> {
         let cell_bytes = size_bytes(size);
         loop {
@@ -434,6 +449,8 @@ impl Contents {
 
             let page = &mut self.pages[number];
             let bytes = &mut self.bytes[number];
+            // Reuse a freed cell, or else append one. If the page is full, close it and try the
+            // next.
             let start = if page.free != 0 {
                 let start = usize::from(page.free - 1) * UNIT;
                 page.free =
@@ -458,8 +475,9 @@ impl Contents {
         }
     }
 
-    /// Allows new blocks while a large tree is loading, and forbids them otherwise. Returns the
-    /// memory that will be used soon.
+    /// Decides whether new blocks may be allocated: only while a snapshot is loaded, and only once
+    /// the tree has [`MANY_PAGES`]. Returns the ranges of memory that will be written soon, so that
+    /// the caller can have them faulted in.
     pub(crate) fn set_block_allocation(
         &mut self,
         is_loading: bool,
@@ -468,7 +486,8 @@ impl Contents {
         self.blocks.to_prefault.drain(..)
     }
 
-    /// Adds a page without memory. `None` if there are no addresses left for it.
+    /// Adds a page for a size class. Its memory is allocated with its first cell. Returns `None` if
+    /// the addresses for pages are used up.
     fn add_page(&mut self, size: usize) -> Option<()> {
         let number = self.pages.len() as u32;
         if number == ALLOCATED >> PAGE_BITS {

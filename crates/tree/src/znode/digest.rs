@@ -41,11 +41,13 @@ impl NodeDigest {
 /// each write.
 static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
+/// The length of an encoded `StatPersisted`.
 const STAT_BYTES: usize = 60;
 /// Up to this length, path and data are copied into one buffer with the Stat.
 const MAX_COPIED_BYTES: usize = 256 - STAT_BYTES;
 
-/// Computes the digest of a node. "/" counts as "", and null as empty data.
+/// Computes the digest of a node. The root's path is hashed as "" even if it is given as "/", and
+/// null data is hashed like empty data.
 #[inline]
 pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> NodeDigest {
     if is_excluded(path.as_bytes()) {

@@ -27,6 +27,7 @@ pub enum OwnerKind {
 pub const CONTAINER: i64 = i64::MIN;
 /// The top byte of an `ephemeralOwner` with an extended type, of which TTL is the only one.
 const EXTENDED: i64 = 0xff << 56;
+/// The bits of an `ephemeralOwner` that hold the time to live in milliseconds.
 const TTL_MASK: i64 = (1 << 40) - 1;
 
 /// Returns the `ephemeralOwner` for a time to live, or `None` if that is out of range.
@@ -38,11 +39,13 @@ impl OwnerKind {
     /// Interprets an `ephemeralOwner`.
     pub fn of(raw: i64, options: TreeOptions) -> OwnerKind {
         if options.extended_types {
+            // ZooKeeper 3.5.3 marked a TTL node with the sign bit alone.
             if options.emulate_353_ttl && raw < 0 && raw != CONTAINER {
                 return OwnerKind::Ttl(raw & TTL_MASK);
             }
-            // Other values that begin with 0xff are sessions: since 2022, all session ids of
-            // ZooKeeper 3.4.5 do (ZOOKEEPER-1622).
+            // All bits above the time to live are compared, not only the top byte, because a
+            // session id can begin with 0xff too. Since 2022, all session ids of ZooKeeper 3.4.5 do
+            // (ZOOKEEPER-1622).
             if raw & !TTL_MASK == EXTENDED {
                 return OwnerKind::Ttl(raw & TTL_MASK);
             }
@@ -55,9 +58,10 @@ impl OwnerKind {
         }
     }
 
-    /// Returns whether a node without children is due for deletion: a container that has had
-    /// children, or was not set for `max_never_used_ms` (0: no limit); a TTL node that was not set
-    /// for its time to live.
+    /// Returns whether a node without children is due for deletion. `idle_ms` is the time since the
+    /// node's `mtime`. A container is due if it has ever had a child, which `cversion` shows, or if
+    /// it has been idle for longer than `max_never_used_ms` (0 means no limit). A TTL node is due
+    /// if it has been idle for longer than its time to live.
     pub fn is_reapable(self, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
         match self {
             OwnerKind::Container => {
@@ -83,7 +87,7 @@ pub(crate) struct Owner {
     pub path_bytes: usize,
 }
 
-/// Counts created and deleted TTL nodes. Those of a snapshot count as created.
+/// Counts created and deleted TTL nodes. The TTL nodes loaded from a snapshot count as created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TtlChanges {
     /// Number of created nodes.
@@ -179,8 +183,9 @@ impl Owners {
         self.ephemerals
     }
 
-    /// Returns the owners from this `ephemeralOwner` on that may stand for containers or a time to
-    /// live, all of which are negative.
+    /// Returns the owners whose `ephemeralOwner` is negative and at least `raw`, in ascending
+    /// order. These include all containers and TTL nodes. They also include sessions with a
+    /// negative id, which the caller must skip.
     pub(crate) fn containers_and_ttls_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
         self.by_raw.range(raw..0).map(|(_, owner)| self.get(*owner))
     }

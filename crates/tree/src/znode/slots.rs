@@ -10,7 +10,7 @@ use crate::znode::children::ChildNames;
 use crate::znode::contents::{Content, Contents, ModifiedStat, NO_ADDRESS, NewContent};
 use crate::znode::digest::NodeDigest;
 
-/// Stands for "no slot", as the parent of the root.
+/// Stands for "no slot" or "no extra fields", for example as the parent of the root.
 pub(crate) const NONE: u32 = u32::MAX;
 
 /// A node in its slot.
@@ -20,6 +20,7 @@ pub(crate) struct Record {
     pub ctime: i64,
     /// Address in [`Contents`]. `NO_ADDRESS` marks an empty slot.
     pub content: u32,
+    /// The slot of the parent; `NONE` for the root.
     pub parent: u32,
     /// Position of the name in [`ExtraFields::children`] of the parent.
     pub name: u32,
@@ -64,11 +65,14 @@ pub(crate) struct ExtraFields {
     pub cversion: i32,
     pub aversion: i32,
     pub children: ChildNames,
-    /// Number of the parent's [`ExtraFields`]; `NONE` for the root, and `FREE` in an unused entry.
+    /// The number of the parent's [`ExtraFields`], through which a write reaches the totals of all
+    /// ancestors. `NONE` for the root, and `FREE` in an unused entry.
     parent_extra: u32,
-    /// Number of all descendants, and the bytes of their data. Each write updates them in all its
-    /// ancestors, so that neither `getAllChildrenNumber` nor a new quota has to walk a subtree.
+    /// The number of all descendants. Each write updates this field and the next in all ancestors
+    /// of the written node, so that neither `getAllChildrenNumber` nor a new quota has to walk a
+    /// subtree.
     pub descendants: u32,
+    /// The total length of the descendants' data.
     pub descendant_bytes: u64,
 }
 
@@ -95,7 +99,9 @@ pub(crate) struct Slots {
     records: Slab<Record>,
     contents: Contents,
     extras: Slab<ExtraFields>,
+    /// The numbers of the unused entries in `extras`.
     free_extras: Vec<u32>,
+    /// The vacant slots in `records`.
     free: FreeSlots,
 }
 
@@ -105,6 +111,8 @@ impl Slots {
         self.records.len()
     }
 
+    /// Returns the record in a slot. The slots of a segment that shrinking has freed read as
+    /// vacant.
     #[inline]
     pub(crate) fn get(&self, slot: u32) -> &Record {
         self.records.try_get(slot).unwrap_or(&VACANT)
@@ -209,7 +217,9 @@ impl Slots {
         self.extra(record.parent).expect("a parent has a list of names").children.name(record.name)
     }
 
-    /// Returns the slot for a new node: the first free one after its parent's, or else a new one.
+    /// Takes the slot for a new node: the first free one after its parent's, or else the one past
+    /// the end. A child's slot must be greater than its parent's, because a snapshot writes the
+    /// slots in order, and must have parents before their children.
     pub(crate) fn next_slot(&mut self, parent: u32) -> u32 {
         let free = if parent == NONE { None } else { self.free.take_next_after(parent) };
         free.unwrap_or(self.records.len())
@@ -220,7 +230,8 @@ impl Slots {
         self.contents.put(NO_ADDRESS, content)
     }
 
-    /// Replaces all contents, while a tree is loaded.
+    /// Installs the contents that the snapshot decoder has stored. The records of the loaded nodes
+    /// already hold addresses in them.
     pub(crate) fn set_contents(&mut self, contents: Contents) {
         self.contents = contents;
     }

@@ -10,11 +10,13 @@ const MAX_INITIAL_LOAD: usize = 500;
 /// Number of leading bits of the hash by which a [`TableBuilder`] groups its ids.
 const GROUP_BITS: u32 = 6;
 
-/// Ids for a new table. They are grouped by their segments, so that the part of the table that is
-/// filled stays in the processor's cache.
+/// Collects the ids of a new table, in *groups* by the leading bits of their hashes. The ids of a
+/// group belong to consecutive segments. The table is filled group by group, so that the segments
+/// being filled stay in the CPU cache.
 #[derive(Debug)]
 pub(crate) struct TableBuilder {
     groups: Vec<Vec<Entry>>,
+    /// The number of ids in all groups.
     count: usize,
 }
 
@@ -59,6 +61,8 @@ impl TableBuilder {
         hash_of: impl Fn(u32) -> u64,
         run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
     ) -> Result<IdTable, u32> {
+        // The table gets 2^depth segments: the fewest for which the average load is within the
+        // limit.
         let depth = (0..32)
             .find(|depth| self.count >> depth <= MAX_INITIAL_LOAD)
             .expect("ids have 32 bits");
@@ -79,7 +83,8 @@ impl TableBuilder {
             segment.prefix = prefix;
         }
 
-        // These inserts split segments, which needs the whole directory.
+        // Insert the entries whose segment was full. That splits the segment, which changes the
+        // directory, so it could not be done while the parts were built separately.
         for entry in left_over {
             let vacancy = table
                 .vacancy(entry.hash(), |other| is_same(other, entry.id), &hash_of)
@@ -118,7 +123,7 @@ impl TableBuilder {
     }
 }
 
-/// A part of a new table.
+/// A run of consecutive segments of a new table, which one thread fills.
 struct Part {
     segments: Vec<Segment>,
     /// Entries that a full segment had no room for.
@@ -126,6 +131,8 @@ struct Part {
 }
 
 impl Part {
+    /// Creates `segments` segments of this depth, and moves the entries of `groups` into them. The
+    /// error is an id whose key occurs twice.
     fn build(
         groups: &mut [Vec<Entry>],
         depth: u8,
@@ -140,7 +147,8 @@ impl Part {
         for entry in groups.iter_mut().flat_map(std::mem::take) {
             let hash = entry.hash();
             let id = entry.id;
-            // A part has the segments of its groups, in order.
+            // The leading bits are the segment's number in the whole table. All parts have the same
+            // number of segments, so the remainder is the segment's number within this part.
             let segment = &mut part.segments[leading_bits(hash, depth) % segments];
             if segment.live == MAX_LIVE {
                 part.left_over.push(entry);

@@ -4,13 +4,16 @@
 use super::{ALLOCATED, Contents, NO_BLOCK, NULL, PAGE_BYTES, size_bytes, split_address};
 use bytes::BytesMut;
 
-/// A block with fewer pages in use than this, which is half of a block, is freed.
+/// Half of the pages of a block. If a block has fewer pages in use, they are moved out, and the
+/// block is freed.
 const MIN_PAGES_IN_BLOCK: usize = 256;
 
 impl Contents {
-    /// Moves a content to the page that is being filled, if its current page is less than half
-    /// full. Returns its address afterwards.
+    /// Moves the content at `at` out of its page if that page is less than half full, so that the
+    /// page can eventually be freed. The content goes to the page that receives the new cells of
+    /// its size class. Returns the content's address afterwards.
     pub(crate) fn compact_cell(&mut self, at: u32) -> u32 {
+        // The two shared contents never move, and a separate allocation is not in a page.
         if at <= NULL || at >= ALLOCATED {
             return at;
         }
