@@ -17,7 +17,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Holds a copy of [`ACCEPTED_EPOCH`] from a shutdown until the next start.
+/// The name of the file that holds a copy of [`ACCEPTED_EPOCH`] from a shutdown until the next
+/// start.
 const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 
 /// Removes the epoch saved at the last shutdown, and the membership record if it is stale. Call it
@@ -51,7 +52,9 @@ fn has_epoch_changed_since_stop(snap_dir: &Path) -> bool {
     let recorded = fs::read(snap_dir.join(EPOCH_AT_STOP)).ok();
     let accepted = fs::read(snap_dir.join(ACCEPTED_EPOCH)).ok();
 
-    // A power failure or a full disk may have left the file empty.
+    // A missing file means that the last run did not save the epoch, for example because it
+    // crashed. A power failure or a full disk may have left the file empty. Neither case counts as
+    // a change.
     recorded.is_some_and(|recorded| !recorded.is_empty() && Some(recorded) != accepted)
 }
 

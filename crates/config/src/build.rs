@@ -70,6 +70,8 @@ pub fn load(request: &Request) -> Result<LoadedConfig, Failure> {
     }
 }
 
+/// Collects the settings of a request, and builds the configuration from them. The messages in the
+/// result are not yet sanitised.
 fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure> {
     let mut config_file = None;
     let mut initial_config = None;
@@ -160,7 +162,7 @@ struct Loader {
     quorum_lines: BTreeMap<String, (String, Origin)>,
     /// The path in `dynamicConfigFile`.
     dynamic_file: Option<PathBuf>,
-    /// The configuration in `<zoo.cfg>.dynamic.next`.
+    /// The configuration that was proposed before the last shutdown, from `<zoo.cfg>.dynamic.next`.
     last_seen: Option<Config>,
     /// The active and the proposed configuration, after the files next to zoo.cfg have been
     /// compared with the membership record in the data directory.
@@ -173,7 +175,8 @@ struct Loader {
     intended_security_options: Vec<(String, String)>,
     /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
     security_settings: Vec<SecuritySetting>,
-    /// Paths that messages show as they are, even if they look like misread UTF-8.
+    /// Paths that messages must show unchanged. Elsewhere in a message, text that looks like UTF-8
+    /// misread as ISO-8859-1 is repaired, but a repaired path would name a different file.
     verbatim: Vec<String>,
     notices: Vec<Notice>,
     /// The errors that prevent startup, one message each.
@@ -207,6 +210,9 @@ impl Loader {
         // Under `oxkeeper.autoReconfig`, the members in zoo.cfg are only the wanted ones. They are
         // kept in `listed`, and the actual members come from the record in the data directory.
         let listed = if self.get(rows::AUTO_RECONFIG) { members.clone() } else { None };
+        // If the members can change at runtime, the record in the data directory may be newer than
+        // the configuration files. The first arm handles `oxkeeper.autoReconfig`, and the second
+        // `reconfigEnabled`.
         let members = match (members, &config_file, &data_dir, my_id) {
             (Some(files), _, Some(data_dir), Some(my_id)) if listed.is_some() => {
                 Some(self.recorded_members(files, Sid(my_id), data_dir))
@@ -220,17 +226,23 @@ impl Loader {
         };
         self.check_membership_options();
 
-        // An ensemble that has shrunk to one server stays an ensemble, so that it can grow again.
+        // Under `oxkeeper.autoReconfig`, a version other than 0 shows that the members come from
+        // the record of an existing ensemble. Such a server stays a member even if it is the only
+        // one left, so that the ensemble can grow again.
         let has_shrunk = |members: &Config| listed.is_some() && members.version != 0;
         let is_distributed = members
             .as_ref()
             .is_some_and(|members| self.is_distributed(members) || has_shrunk(members));
 
+        // Under `oxkeeper.autoReconfig`, the client ports come from the line in zoo.cfg, not from
+        // the record.
         let line_source = listed.as_ref().or(members.as_ref());
         let own_line = line_source.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own_line, my_id);
         let secure_client_address = self.secure_client_address();
         let secure_line_address = self.secure_line_address(own_line);
+        // A port option that is set to an invalid value has been reported already, and does not
+        // count as missing.
         let has_no_port = client_port.is_none()
             && secure_line_address.is_none()
             && !self.is_set_explicitly(rows::CLIENT_PORT)

@@ -75,7 +75,8 @@ impl ServerConfig {
         }
     }
 
-    /// Returns the limit for requests, transactions and answers, in bytes.
+    /// Returns the size limit for requests, transactions and replies in bytes: `jute.maxbuffer`
+    /// plus `jute.maxbuffer.extrasize`.
     pub fn max_length(&self) -> i32 {
         i32::try_from(self.jute_max_buffer_bytes.saturating_add(self.jute_max_buffer_extra_bytes))
             .unwrap_or(i32::MAX)
@@ -99,6 +100,7 @@ impl ServerConfig {
         let tick_ms = u64::from(self.tick_time_ms);
         CoreOptions {
             tick_ms,
+            // Only the lowest byte of the server id goes into session ids.
             sid: self.ensemble.as_ref().map_or(STANDALONE_SID, |ensemble| ensemble.my_id.0 as u8),
             prepare: PrepareOptions {
                 extended_types: self.nodes.extended_types_enabled,
@@ -129,8 +131,9 @@ impl ServerConfig {
         }
     }
 
-    /// Returns how long client connections stay open without a leader. The cap is `syncLimit`, the
-    /// time for which a partitioned ZooKeeper follower also serves reads.
+    /// Returns how long a member without a leader keeps its client connections open; 0 on a
+    /// standalone server. The default and maximum is `syncLimit` ticks, because a partitioned
+    /// ZooKeeper follower also serves reads for that long.
     pub fn keep_clients_ms(&self) -> u64 {
         let Some(ensemble) = &self.ensemble else { return 0 };
         let max_ms = u64::from(self.tick_time_ms) * u64::from(ensemble.options.sync_limit);
@@ -176,6 +179,8 @@ impl ServerConfig {
         self.ensemble.as_ref().is_some_and(|ensemble| ensemble.options.local_sessions_enabled)
     }
 
+    /// Returns the limits that all client I/O threads share: the connection throttle, the limit on
+    /// large requests, the budget for unsent replies, and the rate limits.
     fn limits(&self, now: Now) -> Limits {
         let connections = &self.clients.connection_throttle;
         let throttle = connections.tokens.map(|tokens| {
@@ -199,6 +204,7 @@ impl ServerConfig {
                 decrease_ratio: connections.decrease_ratio,
                 weights: connections.weight_enabled.then_some(weights),
             };
+            // The wall-clock time serves as the seed of the throttle's random drops.
             Throttle::new(options, now.mono_ms, now.wall_ms as u64)
         });
 

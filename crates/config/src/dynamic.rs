@@ -6,6 +6,8 @@
 //!
 //! Files are replaced atomically and durably, so that Oxkeeper and ZooKeeper can start after a
 //! crash at any point. [`super::load`] reads them.
+//!
+//! In this file, *the copy* is that record in the data directory.
 
 use crate::build::is_quorum_key;
 use crate::rows;
@@ -37,14 +39,16 @@ pub struct DynamicFiles {
     copy_file: PathBuf,
     /// The content of that copy.
     copy: MembershipRecord,
-    /// Whether only the copy is written, as under `oxkeeper.autoReconfig`.
+    /// Whether only the copy is written, and zoo.cfg and the files next to it are left alone. This
+    /// is the case under `oxkeeper.autoReconfig`.
     is_data_dir_only: bool,
 }
 
 impl DynamicFiles {
-    /// Opens the files of this member beside zoo.cfg, and the copy in the directory of its
-    /// snapshots. Deletes outdated files of an earlier run, and writes what that run could not
-    /// write. `has_plain_port` says whether the server starts with a plaintext client port.
+    /// Prepares to save configurations next to zoo.cfg and in `snap_dir`. It also repairs what an
+    /// earlier run left behind: it deletes temporary and outdated files, and updates zoo.cfg if the
+    /// copy in the data directory is newer. `has_plain_port` says whether the server starts with a
+    /// plaintext client port.
     #[must_use]
     pub fn new(
         config_file: PathBuf,
@@ -69,6 +73,7 @@ impl DynamicFiles {
             warn!("Cannot remove an outdated dynamic configuration file: {failure}");
         }
 
+        // The server starts without a proposed configuration, so any `.dynamic.next` file is stale.
         if last_seen.is_none() {
             files.set_next_aside();
         }
@@ -89,7 +94,8 @@ impl DynamicFiles {
         Self { is_data_dir_only: true, ..self }
     }
 
-    /// Stores a proposed configuration. If it is the active one, an earlier proposal is deleted.
+    /// Saves a proposed configuration. If `config` is the active configuration, an earlier proposal
+    /// has failed, and its file is deleted.
     ///
     /// # Errors
     /// The configuration could be saved neither in the data directory nor next to zoo.cfg.
@@ -281,15 +287,20 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
             .or(line.strip_suffix(b"\n"))
             .or(line.strip_suffix(b"\r"))
             .unwrap_or(line);
+        // An odd number of trailing backslashes continues the line. Pairs are escaped backslashes.
         let has_continuation =
             !is_comment && bare.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
-        // A line with a backslash alone begins no entry; the next line does.
+        // A line that consists of only a backslash does not start an entry. The entry starts on the
+        // next line, which must therefore be looked up in `moved_line_numbers` itself.
         continues = has_continuation && (continues || bare.trim_ascii_start() != b"\\");
     }
 
     if edited.last().is_some_and(|byte| !matches!(byte, b'\n' | b'\r')) {
         edited.push(b'\n');
     }
+    // The last line ends with a backslash, which would join it with the line appended below, so an
+    // empty line is inserted to end the entry. That takes two LFs: if the text ends with CR, the
+    // first LF only completes that line ending.
     if continues {
         // The last line ends with a backslash, which would join it with the line appended below. An
         // empty line ends the entry. Two LFs are needed because the first may only complete a CR
@@ -358,6 +369,7 @@ pub(super) fn is_writable(directory: &Path) -> bool {
     rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_ok()
 }
 
+/// Returns the directory that contains a file, which is `.` for a bare file name.
 pub(super) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -12,17 +12,19 @@ use oxkeeper_zab::{
 /// The configuration that only members have.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EnsembleConfig {
-    /// The number in `<dataDir>/myid`, which `config` contains.
+    /// This server's id, from `<dataDir>/myid`.
     pub my_id: Sid,
-    /// The members at the start. The version is that in the name of the dynamic file, else 0.
+    /// The active members. At startup, its version is the one in the name of the dynamic file or in
+    /// the membership record, and otherwise 0.
     pub config: Config,
-    /// The configuration that was proposed before the last stop.
+    /// A later configuration that has been proposed, but is not known to be committed.
     pub last_seen: Option<Config>,
     /// The copy of the active and the proposed configuration in the data directory.
     pub copy: MembershipRecord,
     /// Whether `copy` was newer than the files next to zoo.cfg.
     pub is_from_record: bool,
-    /// Whether `config` is from files that an operator has edited.
+    /// Whether an operator has edited the configuration files by hand. `config` then overrides the
+    /// configuration in `/zookeeper/config`.
     pub is_edited: bool,
     /// dynamicConfigFile, as written.
     pub dynamic_config_file: Option<PathBuf>,
@@ -31,13 +33,15 @@ pub struct EnsembleConfig {
     /// Whether this server has a plaintext client port, from `clientPort` or its own `server.N`
     /// line. If it has none, `ClientOptions::client_port` has no meaning.
     pub has_client_port: bool,
-    /// With `oxkeeper.autoReconfig`, the members in zoo.cfg.
+    /// With `oxkeeper.autoReconfig`, the members that zoo.cfg lists. These are the wanted members,
+    /// whereas `config` has the actual ones. `None` without that option.
     pub static_config: Option<Config>,
     /// The options that only members have.
     pub options: MemberOptions,
 }
 
-/// The options that only members of an ensemble have. Each field is one of [`super::table::rows`].
+/// The options that only members of an ensemble have. The fields' comments give the option names in
+/// zoo.cfg, under which [`super::table::rows`] describes them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MemberOptions {
     /// initLimit in ticks, at least 1.
@@ -67,7 +71,8 @@ pub struct MemberOptions {
     pub eager_acl_check: bool,
     /// leaderServes.
     pub leader_serves: bool,
-    /// oxkeeper.keepClientsMs; `None`: as long as a follower may be out of touch with its leader.
+    /// oxkeeper.keepClientsMs: how long clients stay connected while there is no leader. `None`
+    /// means tickTime times syncLimit.
     pub keep_clients_ms: Option<u64>,
     /// oxkeeper.leaderSilenceMs: the leader heartbeat timeout. With 0, syncLimit applies, as in
     /// ZooKeeper.
@@ -84,8 +89,9 @@ pub struct MemberOptions {
     pub observer_reconnect_delay_ms: u64,
     /// commitLogCount, at least 500: transactions that stay in memory for learners.
     pub commit_log_count: u32,
-    /// snapshotSizeFactor; `None` or 0: no limit; negative: learners are never synchronised from
-    /// the log.
+    /// snapshotSizeFactor: a learner is synchronised from the log if the part that it needs is at
+    /// most this fraction of the newest snapshot's size. `None` selects the built-in limit, and a
+    /// negative value means never.
     pub snapshot_size_factor: Option<f64>,
     /// forceSnapshotSync.
     pub force_snapshot_sync: bool,
@@ -104,11 +110,12 @@ pub struct MemberOptions {
     pub leader_connect_delay_ms: u32,
     /// multiAddress.enabled.
     pub multi_address_enabled: bool,
-    /// The lower 32 bits of testingonly.initialZxid. Each epoch ends this many transactions early.
+    /// The lower 32 bits of testingonly.initialZxid, an option for testing the rollover of the zxid
+    /// counter. The counter of each epoch runs out this many transactions early.
     pub unused_zxid_counters: u32,
     /// oxkeeper.bootstrapTimeoutMs; `None` for no limit.
     pub bootstrap_timeout_ms: Option<u64>,
-    /// oxkeeper.ensembleSizeFile.
+    /// oxkeeper.ensembleSizeFile: the file with the wanted number of voters.
     pub size_file: Option<PathBuf>,
     /// oraclePath.
     pub oracle_path: Option<PathBuf>,
@@ -146,7 +153,8 @@ pub struct QuorumSaslOptions {
 }
 
 impl QuorumSaslOptions {
-    /// Returns why these options exclude each other, in ZooKeeper's wording.
+    /// Returns ZooKeeper's error message if one of these options is enabled without another that it
+    /// requires.
     pub(crate) fn conflict_reason(&self) -> Option<&'static str> {
         match self {
             Self { enabled: false, learner_requires_sasl: true, .. } => Some(
@@ -167,7 +175,8 @@ impl QuorumSaslOptions {
 }
 
 impl EnsembleConfig {
-    /// Returns the line that determines this server's client ports; `None` after its removal.
+    /// Returns the `server.N` line that determines this server's client ports. Returns `None` if a
+    /// reconfiguration has removed this server.
     #[must_use]
     pub fn own_line(&self) -> Option<&Member> {
         self.static_config.as_ref().unwrap_or(&self.config).members.get(&self.my_id)
@@ -194,6 +203,7 @@ impl EnsembleConfig {
 
     /// Adopts a committed configuration.
     pub fn activate(&mut self, config: Config) {
+        // Forget the proposed configuration unless it is later than the committed one.
         self.last_seen.take_if(|seen| seen.version <= config.version);
         self.copy.activate(&config);
         self.config = config;
@@ -213,8 +223,8 @@ impl EnsembleConfig {
         };
 
         let make_dialable = |config: &Config| {
-            // The record forgets the host of a server that has left, so the hosts in zoo.cfg are
-            // used too.
+            // Real hosts are taken from the membership record first. The record forgets the host of
+            // a server that has left the ensemble, so the lines in zoo.cfg are consulted too.
             let listed: Vec<&Config> = self.static_config.iter().collect();
             let mut dialable = self.copy.with_known_hosts(config).with_hosts_from(&listed);
             for member in dialable.members.values_mut() {

@@ -11,7 +11,8 @@ use std::str::Chars;
 
 /// Shell commands that set no variable. Their lines are skipped.
 const IGNORED_COMMANDS: &[&str] = &["echo", "ulimit", "umask", "set", "true", ":", "unalias"];
-/// The maximum length of the rest of a word in an error message.
+/// The most characters that [`Reader::rest_of_word`] reads ahead. This limits the excerpt in an
+/// error message.
 const MAX_EXCERPT_CHARS: usize = 20;
 
 /// A command that needs a shell.
@@ -63,6 +64,7 @@ struct Reader<'a> {
     line: usize,
     /// The line on which the command began.
     command_start_line: usize,
+    /// Looks up a variable that the script has not assigned.
     outer: &'a dyn Fn(&str) -> Option<String>,
     assignments: &'a mut BTreeMap<String, String>,
 }
@@ -74,6 +76,7 @@ impl Reader<'_> {
         character
     }
 
+    /// Returns the error for the current command, with `excerpt` as the part that needs a shell.
     fn refuse<T>(&self, excerpt: impl Into<String>) -> Result<T, UnsupportedSyntax> {
         Err(UnsupportedSyntax { line: self.command_start_line, excerpt: excerpt.into() })
     }
@@ -148,7 +151,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads letters, digits and underscores if they can be the name of a variable.
+    /// Reads the name of a variable: letters, underscores, and digits after the first character.
+    /// Returns an empty string if no name starts here.
     fn name(&mut self) -> String {
         let mut name = String::new();
         while let Some(character) = self.rest.next_if(|c| {
@@ -233,6 +237,8 @@ impl Reader<'_> {
     fn variable(&mut self) -> Result<String, UnsupportedSyntax> {
         if self.rest.next_if_eq(&'{').is_none() {
             let name = self.name();
+            // Without a name, `$` is a literal character before a separator. Anything else, such as
+            // `$(` or `$1`, needs a shell.
             return match self.rest.peek() {
                 _ if !name.is_empty() => Ok(self.value_of(&name).unwrap_or_default()),
                 Some(' ' | '\t' | '\n' | ';' | '"' | '/' | ':' | '.' | ',' | '=' | '%') | None => {

@@ -3,6 +3,7 @@
 //! A `ServerView`, defined in that crate, is the server state from which a response is rendered.
 //! Each command declares the parts of it that it needs ([`ViewParts`]).
 
+/// Defines [`Command`] and its lookup functions from the table below.
 macro_rules! commands {
     ($($(#[doc = $description:literal])+ $variant:ident $name:literal [$($part:ident),*];)*) => {
         /// A four-letter command: the first four bytes of a connection. Only `stmk` has an

@@ -11,6 +11,8 @@ pub(crate) struct Key<T> {
     /// The name in zoo.cfg.
     pub name: &'static str,
     pub kind: Kind,
+    /// The default as text, which is parsed when the option is not set. Empty if there is no
+    /// default.
     default: &'static str,
     value: PhantomData<T>,
 }
@@ -66,6 +68,7 @@ pub(crate) enum ValueType {
 }
 
 impl ValueType {
+    /// Returns the variant that parsing an option of this kind produces.
     const fn from_row(kind: Kind) -> Self {
         match kind {
             Kind::Int { .. } | Kind::ZeroOrInt { .. } | Kind::JavaInt { .. } => Self::Int,
@@ -82,7 +85,9 @@ impl ValueType {
 
 /// A type that a [`Key`] can have.
 pub(crate) trait FromValue: Sized {
+    /// The variant of [`Value`] from which this type is read.
     const VALUE_TYPE: ValueType;
+    /// Whether this type is an `Option`, which stands for a row without a default.
     const IS_OPTIONAL: bool = false;
 
     fn from_value(value: &Value) -> Self;

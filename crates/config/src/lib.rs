@@ -199,8 +199,8 @@ impl SnapshotCompression {
     }
 }
 
-/// The client port, sessions, and their limits. Each field is an option of
-/// [`table::rows`].
+/// The client port, sessions, and their limits. The fields' comments give the option names in
+/// zoo.cfg, under which [`table::rows`] describes them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClientOptions {
     /// clientPort; 0 means any free one.
@@ -217,7 +217,8 @@ pub struct ClientOptions {
     pub min_session_timeout_ms: u32,
     /// maxSessionTimeout, or its default; at least the minimum.
     pub max_session_timeout_ms: u32,
-    /// maxClientCnxns as written, for `conf`; 0 or less: no limit.
+    /// maxClientCnxns; 0 or less means no limit. The value is kept as written, because the
+    /// four-letter command `conf` prints it.
     pub max_client_cnxns: i32,
     /// maxCnxns; `None` means no limit.
     pub max_cnxns: Option<u32>,
@@ -242,7 +243,7 @@ pub struct ClientOptions {
     pub multi_read: MultiReadLimits,
     /// oxkeeper.rateLimitsFile.
     pub rate_limits_file: Option<PathBuf>,
-    /// The rules in that file at the start.
+    /// The rules that `rate_limits_file` contained at startup.
     pub rate_limits: Vec<Rule>,
 }
 
@@ -266,7 +267,8 @@ pub struct StorageOptions {
     pub force_sync: bool,
     /// fsync.warningthresholdms.
     pub fsync_warning_threshold_ms: i64,
-    /// Whether fsync.warningthresholdms is set, even if to its default.
+    /// Whether fsync.warningthresholdms is set explicitly, even if to its default. If it is not,
+    /// the health check `slow-syncs` also applies a limit of its own to the median fsync time.
     pub is_fsync_threshold_set: bool,
     /// snapshot.compression.method.
     pub snapshot_compression: SnapshotCompression,
@@ -278,7 +280,9 @@ pub struct StorageOptions {
     pub data_dir_autocreate: bool,
     /// db.autocreate.
     pub db_autocreate: bool,
-    /// db.autocreate was set to true explicitly: a new member votes even if another one is missing.
+    /// Whether db.autocreate is set to true explicitly. A member with an empty data directory then
+    /// votes at once, as in ZooKeeper, although it may have lost data that only an absent member
+    /// still has.
     pub new_member_votes: bool,
 }
 
@@ -289,8 +293,10 @@ pub struct NodeOptions {
     pub digest_enabled: bool,
     /// closeSessionTxn.enabled.
     pub close_session_txn_enabled: bool,
-    /// Whether closeSessionTxn.enabled is off only because of `oxkeeper.compatibleWith`. Its limit
-    /// on a session's ephemeral nodes is then measured, but not yet enforced.
+    /// Whether closeSessionTxn.enabled is off only because of `oxkeeper.compatibleWith`. That
+    /// feature lists a session's ephemeral nodes in one transaction, which limits their total path
+    /// length. While it is deferred, the server reports sessions near that limit, but does not
+    /// enforce it.
     pub is_close_session_txn_deferred: bool,
     /// extendedTypesEnabled.
     pub extended_types_enabled: bool,
@@ -309,7 +315,8 @@ pub struct AccessOptions {
     pub skip_acl: bool,
     /// DigestAuthenticationProvider.enabled.
     pub digest_auth_enabled: bool,
-    /// DigestAuthenticationProvider.digestAlg, in the spelling of the table.
+    /// DigestAuthenticationProvider.digestAlg, spelled as in the option's list of choices, whatever
+    /// case the operator used.
     pub digest_algorithm: String,
     /// DigestAuthenticationProvider.superDigest.
     pub super_digest: Option<Secret>,
@@ -344,13 +351,14 @@ pub struct SaslOptions {
     pub allows_failed_clients: bool,
     /// security.auth_to_local.
     pub auth_to_local_rules: String,
-    /// oxkeeper.kerberos.allowUnmappedPrincipals.
+    /// oxkeeper.kerberos.allowUnmappedPrincipals; `None` if it is not set, in which case the
+    /// default depends on other options.
     pub allows_unmapped: Option<bool>,
     /// kerberos.removeHostFromPrincipal.
     pub removes_host: bool,
     /// kerberos.removeRealmFromPrincipal.
     pub removes_realm: bool,
-    /// requireKerberosConfig.
+    /// requireKerberosConfig: the server does not start unless `krb5.conf` has a default realm.
     pub requires_realm: bool,
 }
 
@@ -376,7 +384,7 @@ pub struct SecurityOptions {
     pub x509_san_identity: Option<oxkeeper_keystore::SanIdentity>,
     /// authProvider.*.
     pub providers: AuthProviders,
-    /// ensembleAuthName.
+    /// ensembleAuthName: the accepted names, separated by commas.
     pub ensemble_names: Option<String>,
     /// enforce.auth.schemes, if enforce.auth.enabled or sessionRequireClientSASLAuth is set.
     pub enforced_schemes: Option<Vec<String>>,
@@ -400,8 +408,9 @@ impl SecurityOptions {
         self.requires_client_tls() || self.secure_line_address.is_some()
     }
 
-    /// Whether an option asks for TLS on a client port, so that the server does not start without
-    /// it. The TLS port of a `server.N` line is optional.
+    /// Whether `secureClientPort` or `client.portUnification` is set. The server then does not
+    /// start unless it can set up TLS. A TLS port in the `server.N` line does not count, because
+    /// the server starts even if it cannot open that port.
     #[must_use]
     pub fn requires_client_tls(&self) -> bool {
         self.secure_client_address.is_some() || self.client_port_unification
@@ -422,7 +431,7 @@ pub struct ServerConfig {
     pub data_dir: PathBuf,
     /// dataLogDir: the directory that holds `version-2` with transaction logs.
     pub data_log_dir: PathBuf,
-    /// java.net.preferIPv4Stack: all addresses are those of IPv4.
+    /// java.net.preferIPv4Stack: wildcard listeners and host names use only IPv4.
     pub ipv4_only: bool,
     /// java.net.preferIPv6Addresses.
     pub address_order: AddressOrder,
@@ -592,6 +601,7 @@ impl ServerConfig {
     }
 }
 
+/// Returns the failure for a data directory that cannot be used.
 fn unusable(message: &str) -> Failure {
     Failure {
         exit_code: EXIT_UNABLE_TO_ACCESS_DATADIR,

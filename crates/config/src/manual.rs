@@ -70,6 +70,8 @@ Mistakes are handled as follows:
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 
+/// Introduces the `ssl.quorum.*` options that are listed by name only, because their table rows
+/// would repeat those of `ssl.*`.
 const COUNTERPARTS: &str = "\
 The following are set separately, but have the same meaning, values and defaults as their `ssl.`
 counterparts [for clients](#tls-for-clients):";
@@ -82,7 +84,8 @@ const COMMANDS: &str = "\
 | Command | Response |
 |---|---|";
 
-/// A section at the end of the page, with the options of all subjects that have one status.
+/// A section at the end of the page. It collects the options with one status, such as
+/// "unsupported", from all other sections.
 struct Appendix {
     title: &'static str,
     introduction: &'static str,
@@ -191,7 +194,7 @@ fn repeats_client_option(row: &OptionRow) -> bool {
     table::find(&format!("ssl.{suffix}")).is_some_and(|client| cells(client) == cells(row))
 }
 
-/// Returns the cells after the name.
+/// Returns the Markdown for the columns Default, Effect and Values of an option's table row.
 fn cells(row: &OptionRow) -> String {
     let default = if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
     let effect = row.effect.replace('|', "\\|");
@@ -203,10 +206,12 @@ fn cells(row: &OptionRow) -> String {
     format!("{default} | {effect}{note}{} | {}", scope_note(row), values(row))
 }
 
-/// Lists each reason once, with its options below it.
+/// Writes a nested list: each reason for ignoring options, and below it the options that have this
+/// reason.
 fn write_by_reason(page: &mut String, rows: &[&OptionRow]) -> fmt::Result {
     let mut rows = rows.to_vec();
     writeln!(page)?;
+    // Each round takes the reason of the first remaining row, and removes all rows that share it.
     while let Some(shared) = rows.first().and_then(|row| reason(row.status)) {
         writeln!(page, "- {shared}")?;
         for row in rows.extract_if(.., |row| reason(row.status) == Some(shared)) {

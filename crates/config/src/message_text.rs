@@ -6,6 +6,9 @@ use oxkeeper_base::escape::{Escaped, Notation};
 /// Decodes each sequence of characters that is UTF-8 read as ISO-8859-1. All other text stays.
 pub(crate) fn repair_utf8(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
+    // ISO-8859-1 maps each byte to the character with the same number, so characters up to U+00FF
+    // are turned back into bytes. `flush` decodes a run of them as UTF-8, and keeps the invalid
+    // ones as they were.
     let mut bytes = Vec::new();
     let flush = |bytes: &mut Vec<u8>, output: &mut String| {
         for chunk in bytes.utf8_chunks() {
@@ -37,6 +40,8 @@ pub(crate) fn sanitize_message(text: &str, verbatim: &[String]) -> String {
         .to_string()
 }
 
+/// Repairs the text between the occurrences of the `verbatim` strings. It splits at the first
+/// string, and handles the remaining strings recursively.
 fn repair_utf8_except(text: &str, verbatim: &[String]) -> String {
     let Some((kept, others)) = verbatim.split_first() else { return repair_utf8(text) };
     let parts: Vec<String> =

@@ -5,8 +5,8 @@ use oxkeeper_tls::ClientAuth;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// The options of the AdminServer, metrics and logs. Each field is an option of
-/// [`super::table::rows`].
+/// The options of the AdminServer, metrics and logs. The fields' comments give the option names in
+/// zoo.cfg, under which [`super::table::rows`] describes them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct OperatorConfig {
     /// admin.*; `None`: there is no AdminServer.
@@ -25,7 +25,7 @@ pub struct OperatorConfig {
     pub log_file_bytes: u64,
     /// log.maxbackupindex.
     pub log_file_backups: u32,
-    /// oxkeeper.log.format is json.
+    /// oxkeeper.log.format: true for `json`, false for `text`.
     pub log_json: bool,
     /// oxkeeper.slowRequestMs; `None`: off.
     pub slow_request_ms: Option<u32>,
@@ -130,7 +130,7 @@ pub enum MetricsProvider {
         address: Option<IpAddr>,
         /// metricsProvider.httpPort; 0 means any free one.
         port: u16,
-        /// metricsProvider.exportJvmInfo.
+        /// metricsProvider.exportJvmInfo: whether the `process_*` metrics are exported.
         process_info: bool,
     },
 }

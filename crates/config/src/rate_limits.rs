@@ -20,7 +20,8 @@ const MAX_RULES: usize = 1000;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Longer tokens are truncated in messages.
 const MAX_SHOWN_CHARS: usize = 80;
-/// The length of the prefix `::ffff:0:0/96`.
+/// The length of the prefix of IPv4-mapped IPv6 addresses, `::ffff:0:0/96`. It is subtracted from
+/// the prefix length when such a range is converted to IPv4.
 const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 /// The suffixes of a `bytes` rate in lower case, each with its number of bytes.
 const UNITS: [(&str, u64); 7] = [
@@ -59,6 +60,7 @@ impl fmt::Display for RateLimitsError {
 pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     let error = |line, problem| RateLimitsError { path: path.to_owned(), line, problem };
     let mut bytes = Vec::new();
+    // One byte more than the limit is read, to detect a file that is too large.
     let read =
         File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     if let Err(cause) = read {
@@ -83,6 +85,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
         }
         let rule = rule(&words).map_err(fail)?;
 
+        // A subject may have two rules, if one only counts and the other delays.
         let is_same = |other: &Rule| {
             (&other.subject, other.is_count_only) == (&rule.subject, rule.is_count_only)
         };
@@ -112,6 +115,7 @@ fn words(line: &str) -> Result<Vec<String>, String> {
     while !rest.is_empty() && !rest.starts_with('#') {
         let is_setting = words.len() >= 2;
         let mut is_quoted = false;
+        // `find` calls this for each character in order, so it can track whether a quote is open.
         let is_end = |c: char| {
             is_quoted ^= c == '"';
             !is_quoted && (c.is_whitespace() || (is_setting && c == '='))
@@ -204,7 +208,8 @@ fn address(text: &str) -> Result<Subject, String> {
         let length: u8 = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Some(length), |bits| bits.parse().ok().filter(|n| *n <= length))?;
 
-        // On a dual-stack port, IPv4 clients have IPv4-mapped addresses and are treated as IPv4.
+        // The server treats a client with an IPv4-mapped address as an IPv4 client. A rule with
+        // such an address is therefore converted to IPv4 too, or it would never match.
         Some(match address.to_canonical() {
             mapped if mapped != address => Subject::Address {
                 address: mapped,
@@ -234,6 +239,8 @@ fn path(text: &str) -> Result<Subject, String> {
     Ok(Subject::Path(path.to_owned()))
 }
 
+/// Parses a positive rate, with an optional `/s`. `units` are the allowed suffixes, each with its
+/// factor. `key` names the setting in the error.
 fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, String> {
     let lower = text.to_ascii_lowercase();
     let value = lower.strip_suffix("/s").unwrap_or(&lower);

@@ -32,6 +32,8 @@ macro_rules! options {
             introduction: $introduction,
             rows: &[$(
                 options!(@row $name, concat!($($effect),+).trim_ascii_start(), $fields)
+                    // The argument says whether the row has a key: `stringify!` gives "" without
+                    // one.
                     .assert_readable(!stringify!($($key)?).is_empty())
             ),*],
         };
@@ -144,8 +146,10 @@ const fn java_int(min: i64, max: i64) -> Kind {
 const PORT: Kind = int(0, 65535);
 const ANY_INT: Kind = int(i32::MIN as i64, i32::MAX as i64);
 const ANY_JAVA_INT: Kind = java_int(i32::MIN as i64, i32::MAX as i64);
+/// A system property that accepts 0 or any positive Java `int`.
 const COUNT: Kind = java_int(0, i32::MAX as i64);
 const POSITIVE: Kind = java_int(1, i32::MAX as i64);
+/// A system property that accepts any Java `long`.
 const LONG: Kind = java_int(i64::MIN, i64::MAX);
 
 // Explanations of why an option is ignored or unsupported, for the manual and the log.

@@ -11,7 +11,7 @@ use oxkeeper_java_text::properties::{self, trim};
 
 const MASK: &str = "***";
 
-/// Words in the names of secrets.
+/// An unknown key that contains one of these words, in any case, is treated as a secret.
 const SECRET_KEYWORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
 
 /// Prefixes of the JVM's own properties.
@@ -59,6 +59,8 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
         return key;
     }
 
+    // Returns how many leading bytes the key shares with a secret option, and the length of that
+    // option's name. The maximum below selects the option with the longest match.
     let common_prefix = |secret: &OptionRow| {
         let same = secret
             .name
@@ -74,7 +76,10 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
     // separator and the rest for the value. So a value of only `=` characters does not count.
     let has_value = !value.trim_start_matches('=').is_empty();
     match prefix_length {
+        // The key has a value, and does not begin with the whole name of a secret option. So the
+        // `=` was not forgotten, and the key contains no secret.
         _ if has_value && prefix_length < secret_name_length => key,
+        // The key resembles no secret option, so all of it may be a secret.
         0 => MASK,
         _ => &key[..start + prefix_length],
     }
@@ -118,6 +123,8 @@ fn end_of_entry(text: &str) -> usize {
 /// Returns the entry with its secret masked, or `None` if it has no secret. A comment is truncated
 /// after the key of the secret.
 fn masked_entry(entry: &str) -> Option<String> {
+    // Parses `text` as a setting. If its key passes `is_key` and is a secret, returns `begin`
+    // followed by the masked setting. Text that cannot be parsed is masked entirely.
     let mask = |begin: &str, text: &str, is_key: &dyn Fn(&str) -> bool| {
         let Ok(entries) = properties::parse(text.as_bytes()) else {
             return Some(format!("{begin}{MASK}"));
@@ -146,7 +153,8 @@ fn masked_entry(entry: &str) -> Option<String> {
     })
 }
 
-/// Whether a word of a comment looks like the key of a secret.
+/// Whether a word of a comment looks like the key of a secret: it contains one of
+/// [`SECRET_KEYWORDS`], or begins with the family of a secret option.
 fn names_secret(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
     SECRET_KEYWORDS.iter().any(|word| lower.contains(word))

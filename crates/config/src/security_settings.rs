@@ -67,13 +67,16 @@ impl SecuritySetting {
             if name == "requireClientAuthScheme" { rows::REQUIRE_CLIENT_SASL.name } else { name };
         let option = options().find(|option| *option == name)?;
 
+        // The value is read leniently, without a comment or quotes, because what matters here is
+        // what the operator meant.
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
         let enables = match table::find(option).and_then(|row| row.secure_when) {
             Some(SecureWhen::True | SecureWhen::TrueStrictly) => !is_no,
             Some(SecureWhen::False) => is_no,
             Some(SecureWhen::Need) => word.eq_ignore_ascii_case("need"),
-            // The properties of a JVM have no row.
+            // `None` is a JVM property, which has no row. Any value enables such a setting, except
+            // a negative, an empty value, and a wildcard address, which restricts nothing.
             Some(SecureWhen::Present) | None => !is_no && !["", "0.0.0.0", "::"].contains(&word),
         };
         enables.then(|| Self { option, location: location.to_owned() })
@@ -124,7 +127,9 @@ impl SecuritySetting {
             {
                 false
             }
+            // A `SecureWhen::False` option is enforced by false, and any other boolean by true.
             Some(Value::Bool(is_on)) => *is_on != (row.secure_when == Some(SecureWhen::False)),
+            // The remaining options are those with `SecureWhen::Need`.
             Some(other) => other.to_text().eq_ignore_ascii_case("need"),
             None => false,
         }
@@ -136,8 +141,8 @@ fn options() -> impl Iterator<Item = &'static str> {
     table::rows().filter(|row| row.secure_when.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
 }
 
-/// Returns the security settings in the variables that a JVM or an image would obey. `variable`
-/// gives their values.
+/// Returns the security settings requested in environment variables that a JVM or a ZooKeeper
+/// container image would obey. `variable` looks up the value of a variable by its name.
 pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<SecuritySetting> {
     let normalize = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
     let image_variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -162,6 +167,8 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
     for name in known.chain(image_variables).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
 
+        // The variable may itself stand for an option: by an alias, or because its name spells the
+        // option when case, dots and underscores are ignored.
         let unprefixed_name =
             VARIABLE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).map(normalize);
         let spelled = options()
@@ -174,6 +181,7 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
                 .and_then(|option| SecuritySetting::from_option(option, &value, &name)),
         );
 
+        // The value may also contain `-D` flags, directly or in argument files.
         let mut words = split_flags(&name, &value);
         words.extend(words_in_files(&words));
         for word in words {

@@ -69,14 +69,16 @@ pub enum SecureWhen {
 /// Sets the field of an option.
 pub type Setter<T> = fn(&mut T, &Value);
 
-/// What reads the value of a supported option. `S` is a [`Setter`].
+/// How the value of a supported option gets into the configuration. `S` is a [`Setter`].
 #[derive(Debug, Clone, Copy)]
 pub enum Reader<S> {
-    /// This setter, which is called with the value or the default.
+    /// The loader calls this setter with the option's value, or else with its default.
     Set(S),
-    /// Code that names the row's key, since the value depends on other options, files or hosts.
+    /// Code reads the value through the row's key constant. This is used if the result depends on
+    /// other options, on files or on host names.
     ByKey,
-    /// `oxkeeper_tls`, which gets all options that begin with `ssl.` or `metricsProvider.ssl.`.
+    /// The value is passed as text to `oxkeeper_tls`, like all options that begin with `ssl.` or
+    /// `metricsProvider.ssl.`.
     ByTls,
 }
 
@@ -119,7 +121,8 @@ impl OptionRow {
         }
     }
 
-    /// Stops the compilation if a supported option could not be read by any code.
+    /// Panics if the row is read `ByKey` but defines no key constant, so that no code could read
+    /// it. Rows are constants, so the panic is a compile error.
     pub(crate) const fn assert_readable(self, has_key: bool) -> Self {
         if let Status::Supported(Reader::ByKey) | Status::EnsembleOnly(Reader::ByKey) = self.status
         {
@@ -155,8 +158,8 @@ pub(crate) fn is_tls_option(name: &str) -> bool {
     name.starts_with("ssl.") || name.starts_with("metricsProvider.ssl.")
 }
 
-/// Returns the option that a wrong name probably stands for: by a title of the guide, or by the
-/// nearest name.
+/// Returns the option that an unknown name probably stands for. That is the option with this
+/// [`OptionRow::guide_title`], or else the one with the most similar name.
 #[must_use]
 pub fn closest_option(name: &str) -> Option<&'static str> {
     let is_title = |title: &str| title.eq_ignore_ascii_case(name);
@@ -197,6 +200,8 @@ pub fn closest_match(
 /// Returns Levenshtein's distance.
 fn edit_distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
+    // `row[j]` is the distance between the part of `left` processed so far and the first `j`
+    // characters of `right`. `diagonal` is the previous row's value at the column to the left.
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (left_index, left_char) in left.chars().enumerate() {
         let mut diagonal = row[0];

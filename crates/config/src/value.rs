@@ -35,13 +35,13 @@ pub enum Kind {
         /// Largest value allowed.
         max: f64,
     },
-    /// true or false in any case. Other texts are errors, as in Java.
+    /// `true` or `false`, ignoring case. Any other text is an error, as in ZooKeeper.
     StrictBool,
-    /// true or false in any case. Other texts are false in Java.
+    /// `true` or `false`, ignoring case. Any other text is read as false, as in ZooKeeper.
     Bool,
     /// yes or no in lower case, as in Java, which uses the default for other texts.
     YesNo,
-    /// One of these, in any case.
+    /// One of the listed words, ignoring case.
     Choice(&'static [&'static str]),
     /// Hours, or a number with ms, s, m, h or d.
     HoursOrDuration,
@@ -70,7 +70,7 @@ pub enum Value {
     Bool(bool),
     /// From `HoursOrDuration`, in ms.
     DurationMs(i64),
-    /// From `List`: trimmed, empty ones left out.
+    /// From `List`: the words, each trimmed, without empty ones.
     List(Vec<String>),
     /// From all other kinds. A `Choice` has the spelling of its row, not that of the operator.
     Text(String),
@@ -188,7 +188,7 @@ impl Value {
     }
 }
 
-/// Returns the nearest `u32`.
+/// Converts to `u32`. A negative value becomes 0, and one that is too large becomes `u32::MAX`.
 #[must_use]
 pub fn clamp(value: i64) -> u32 {
     u32::try_from(value.max(0)).unwrap_or(u32::MAX)
@@ -242,9 +242,9 @@ impl Kind {
         }
     }
 
-    /// Returns the text that Java silently uses in place of the invalid `text`. Returns `None` if
-    /// Java has no fallback: it either rejects the text too, or uses a number that is out of range
-    /// here.
+    /// Returns the text that ZooKeeper silently uses in place of the invalid `text`. Returns `None`
+    /// if ZooKeeper has no fallback. It then either rejects the text too, or accepts a number that
+    /// is outside the range that Oxkeeper allows.
     #[must_use]
     pub fn java_fallback(self, text: &str, default: &'static str) -> Option<&'static str> {
         match self {

@@ -85,6 +85,7 @@ impl Loader {
         address: Option<SocketAddr>,
         secure_address: Option<SocketAddr>,
     ) {
+        // Port 0 selects any free port, so two ports of 0 do not conflict.
         let Some(secure_address) = secure_address.filter(|secure_address| {
             port == Some(secure_address.port()) && secure_address.port() > 0
         }) else {

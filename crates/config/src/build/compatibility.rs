@@ -29,6 +29,8 @@ impl Loader {
             disable("serializeLastProcessedZxid.enabled", is_on);
         }
         if version < V3_6 {
+            // Remember whether the next option was on. The server then still reports the sessions
+            // that would exceed its size limit once `oxkeeper.compatibleWith` is removed.
             config.nodes.is_close_session_txn_deferred = config.nodes.close_session_txn_enabled;
             // This option adds the paths of a session's ephemeral nodes to its `closeSession`
             // transaction. Versions before 3.6 ignore the paths, but cannot read the transaction if
@@ -48,6 +50,8 @@ impl Loader {
         }
 
         let reason = format!("oxkeeper.compatibleWith={version}");
+        // Warn only about options that the operator has set, not about those that are on by
+        // default.
         for name in disabled {
             if self.values.contains_key(name) {
                 self.warn(format!(

@@ -14,6 +14,7 @@ use crate::{EXIT_INVALID_INVOCATION, Failure, rows};
 
 /// The client port of a server without a configuration.
 const DEFAULT_PORT: u16 = 2181;
+/// Where a distribution package keeps its zoo.cfg.
 const PACKAGE_ZOO_CFG: &str = "/etc/zookeeper/conf/zoo.cfg";
 /// The directories in which a package or `cargo xtask install` puts the systemd unit.
 const UNIT_DIRECTORIES: [&str; 3] =
@@ -24,7 +25,9 @@ const UNIT_DIRECTORIES: [&str; 3] =
 /// # Errors
 /// Exit code 2 if an installed zoo.cfg makes this host an ensemble member on the same port.
 pub fn check_no_installed_member() -> Result<(), Failure> {
-    // The binary may be a symlink into a tarball, or a tarball may have a symlink to the binary.
+    // Look for a tarball around both the path by which the binary was invoked and its real path.
+    // They differ if the binary was started through a symlink, and either of them may be the one
+    // inside the tarball.
     let binaries = [oxkeeper_kernel::exec::invocation_path(), std::env::current_exe().ok()];
     let mut installations = Vec::new();
     for binary in binaries.iter().flatten() {
@@ -46,7 +49,8 @@ struct Installation {
 }
 
 impl Installation {
-    /// Finds zoo.cfg as the tarball's `zkEnv.sh` does.
+    /// Returns the installation that would exist if `binary` were in the `bin` directory of a
+    /// tarball. zoo.cfg is located as the tarball's `zkEnv.sh` does it, and need not exist.
     fn tarball(binary: &Path) -> Option<Self> {
         let bin = std::path::absolute(binary).ok()?.parent()?.canonicalize().ok()?;
         let home = bin.parent()?;
@@ -58,6 +62,8 @@ impl Installation {
         })
     }
 
+    /// Returns the installation that a distribution package would have made. Its zoo.cfg need not
+    /// exist.
     fn package() -> Self {
         let has_unit = |directory: &&str| Path::new(directory).join("oxkeeper.service").exists();
         let has_systemd = Path::new("/run/systemd/system").exists();
@@ -99,13 +105,17 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
         return false;
     };
 
+    // `PartialConfig` has only this server's own ports. The checks below also need the list of
+    // members and further options, so the file is parsed a second time. `members` is `None` if the
+    // dynamic file is unreadable or a `server.N` line is invalid.
     let mut loader = Loader { file: zoo_cfg.to_owned(), ..Loader::default() };
     let has_all_files = loader.add_file(zoo_cfg, None).is_ok();
     loader.read_values();
     let parsed_members = loader.read_members();
     let members = if has_all_files { parsed_members } else { None };
 
-    // A dynamic file with one server still gives a standalone server.
+    // `is_member` is true for any zoo.cfg with a `dynamicConfigFile`. But if that file lists only
+    // one server, the server runs standalone, unless `oxkeeper.autoReconfig` is set.
     let is_standalone = members.as_ref().is_some_and(|members| !loader.is_distributed(members));
     if is_standalone && !loader.get(rows::AUTO_RECONFIG) {
         return false;
@@ -121,28 +131,36 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
     let port = config.client_port.as_ref().map(|it| it.port);
     let has_default_port = port == Some(DEFAULT_PORT)
         || loader.get(rows::SECURE_CLIENT_PORT) == Some(DEFAULT_PORT.into());
+    // The members are unknown. If no plaintext or TLS port is known either, the default port may be
+    // in the unreadable list, so assume that it is.
     let Some(members) = members else { return has_default_port || port.is_none() };
+    // `myid` may exist but cannot be read, so any `server.N` line may be this server's. Unless an
+    // option gives the port, it is enough that one of the lines has the default port.
     let Some(my_id) = config.my_id else {
         return has_default_port
             || port.is_none() && members.members.values().any(lists_default_port);
     };
     match members.members.get(&Sid(my_id)) {
-        // The port may come from the membership record in the data directory, which can be newer
-        // than `members`. So the ports in `members` are not checked.
+        // The port was read from the dynamic configuration, possibly from its copy in the data
+        // directory. That copy can be newer than `members`, so the ports in `members` are not
+        // checked.
         _ if config.client_port.is_some_and(|it| it.source == PortSource::DynamicLine) => {
             has_default_port
         }
         Some(own_line) => has_default_port || lists_default_port(own_line),
+        // The list has no line for this server's id, so the server is not a member.
         None => false,
     }
 }
 
+/// Whether a `server.N` line has [`DEFAULT_PORT`] as its plaintext or TLS client port.
 fn lists_default_port(member: &Member) -> bool {
     member.client.iter().chain(&member.secure_client).any(|address| address.port == DEFAULT_PORT)
 }
 
-/// Whether the server might find a `myid` that this process cannot read: it may run as another
-/// user, and in another directory.
+/// Whether the installed server might find a `myid` although this process found none. That server
+/// may run as a user who is permitted to read the file. It may also run in another working
+/// directory, where a relative `dataDir` means something else.
 fn may_have_unreadable_my_id(data_dir: &Path) -> bool {
     let error = File::open(data_dir.join("myid")).err();
     data_dir.is_relative() || error.is_some_and(|error| error.kind() == ErrorKind::PermissionDenied)

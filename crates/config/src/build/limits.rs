@@ -40,7 +40,8 @@ impl Loader {
         }
     }
 
-    /// Rejects limits that crash Java, and warns about values that it treats as unlimited.
+    /// Rejects `snapSizeLimitInKb=0`, which crashes ZooKeeper. Warns about out-of-range values of
+    /// `maxCnxns` and `largeRequestThreshold`, which are treated as "no limit".
     fn check_limits(&mut self) {
         if self.get(rows::SNAP_SIZE_LIMIT) == 0 {
             let origin = self.origin(rows::SNAP_SIZE_LIMIT);
@@ -87,7 +88,8 @@ impl Loader {
         (clamp(min), clamp(max))
     }
 
-    /// Returns a value, raised to the smallest allowed one with a warning, as Java does.
+    /// Returns the value of an option. If it is below `minimum`, warns and returns `minimum`, as
+    /// ZooKeeper does.
     pub(super) fn at_least(&mut self, key: Key<i64>, minimum: u32) -> u32 {
         self.raise_to_minimum(key, self.get(key), minimum)
     }

@@ -128,6 +128,9 @@ impl Loader {
         }
 
         let active = known.active.clone();
+        // Whether this server's line in the record supersedes `clientPort`. It does if it has a
+        // plaintext port itself. It also does if it has only a TLS port while the line in the files
+        // had a plaintext port, because a reconfiguration has then closed that port.
         let is_port_replaced = |line: &Member| {
             line.client.is_some() || (had_client_port && line.secure_client.is_some())
         };
@@ -142,8 +145,9 @@ impl Loader {
             }
         }
 
-        // If `clientPort` is still set, it is unknown whether an earlier `server.N` line had
-        // replaced it, because the record does not say so. The port stays open, with a warning.
+        // The line in the record has only a TLS port, but zoo.cfg still sets `clientPort`. Either
+        // the operator wants both ports, or a reconfiguration closed the plaintext port and zoo.cfg
+        // is outdated. The record does not say which, so the port stays open, with a warning.
         let is_tls_only = active.members.get(&me).is_some_and(|line| line.secure_client.is_some());
         if known.is_from_record && is_tls_only && self.is_set_explicitly(rows::CLIENT_PORT) {
             let origin = self.origin(rows::CLIENT_PORT);
@@ -157,7 +161,8 @@ impl Loader {
         active
     }
 
-    /// Returns whether the members form an ensemble, with Java's checks of their list.
+    /// Returns whether the members form an ensemble rather than a standalone server. Also reports
+    /// the errors and warnings that ZooKeeper gives for the number of voters and observers.
     pub(super) fn is_distributed(&mut self, members: &Config) -> bool {
         let voters = members.voters().count();
         let observers = members.observers().count();
@@ -218,6 +223,8 @@ impl Loader {
             ));
         }
 
+        // `known_configs` is set only if reconfiguration is enabled. Otherwise the membership
+        // record has not been read, and the configuration files alone decide.
         let known = self.known_configs.take().unwrap_or_else(|| {
             MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None)
         });
@@ -230,6 +237,7 @@ impl Loader {
             is_edited: known.is_edited,
             dynamic_config_file: self.dynamic_file.clone(),
             is_observer,
+            // The caller overwrites this field and the next.
             has_client_port: true,
             static_config: None,
             options: MemberOptions {
@@ -307,6 +315,8 @@ impl Loader {
         }
     }
 
+    /// Warns if `peerType` contradicts the role in this server's `server.N` line, which takes
+    /// precedence.
     fn check_peer_type(&mut self, is_observer: bool) {
         let peer_type = self.get(rows::PEER_TYPE);
         if (peer_type == "observer") != is_observer {

@@ -67,6 +67,8 @@ impl Loader {
         }
     }
 
+    /// Returns the options of the HTTPS port for metrics, or `None` if `metricsProvider.httpsPort`
+    /// is not set.
     fn metrics_tls(&self) -> Option<MetricsTls> {
         let port = port(self.get(rows::METRICS_HTTPS_PORT)?);
         let client_auth = match (
@@ -111,6 +113,7 @@ impl Loader {
         })
     }
 
+    /// Parses `4lw.commands.whitelist`, and warns about each unknown command in it.
     pub(super) fn four_letter_whitelist(&mut self) -> Whitelist {
         let key = rows::FOUR_LETTER_WHITELIST;
         let listed = self.get(key).unwrap_or_default();

@@ -22,7 +22,8 @@ pub struct PartialConfig {
     pub data_log_dir: Option<PathBuf>,
     /// The number in `myid`.
     pub my_id: Option<i64>,
-    /// Whether the server is a member of an ensemble.
+    /// Whether zoo.cfg describes an ensemble: it has several `server.N` lines, a
+    /// `dynamicConfigFile`, or `standaloneEnabled=false`.
     pub is_member: bool,
     /// The plaintext client port, or else the TLS one.
     pub client_port: Option<ClientPort>,
@@ -115,7 +116,8 @@ struct LinePorts {
 }
 
 impl Loader {
-    /// Returns `secureClientPort` or `clientPort`, with its address.
+    /// Returns the port and host from `secureClientPort` and its address option if `source` is
+    /// `SecureClientPort`, and otherwise from `clientPort` and its address option.
     fn port_of_options(&self, source: PortSource) -> Option<ClientPort> {
         let is_secure = source == PortSource::SecureClientPort;
         let port = if is_secure { rows::SECURE_CLIENT_PORT } else { rows::CLIENT_PORT };
@@ -165,6 +167,8 @@ impl Loader {
 }
 
 impl LinePorts {
+    /// Extracts the client ports from `text`, the value of a `server.N` line. Returns `None` if the
+    /// line is invalid.
     fn parse(me: Sid, text: &str, source: PortSource) -> Option<Self> {
         let member = Member::parse(me, text).ok()?;
         let port = |address: Option<HostPort>, is_secure: bool| {

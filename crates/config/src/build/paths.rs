@@ -14,7 +14,8 @@ use crate::message_text::repair_utf8;
 use crate::value::strip_inline_comment;
 
 impl Loader {
-    /// Returns the path that a value names, and warns if its author may have meant another one.
+    /// Returns the path that the option `name` with the value `text` refers to. Warns if the
+    /// operator may have meant a different path.
     pub(super) fn read_path(&mut self, origin: &Origin, name: &str, text: &str) -> String {
         let without_comment = strip_inline_comment(text).filter(|path| !path.is_empty());
         let alternatives: Vec<String> =
@@ -48,6 +49,8 @@ impl Loader {
             self.warn(format!("{setting}: ~ and $ are not expanded; use the full path"));
         }
 
+        // `as_utf8` succeeds if the chosen path still looks like UTF-8 misread as ISO-8859-1.
+        // Otherwise, a path that is not a prefix of `text` must be the UTF-8 interpretation.
         if let Some(intended) = as_utf8(path) {
             self.warn(format!(
                 "{setting}: the file is read as ISO-8859-1, as in Java, so the path is {path}; to \
@@ -78,6 +81,8 @@ fn choose_path<'a>(
     if alternatives.is_empty() || is_in_use(whole) || Path::new(whole).is_file() {
         return whole;
     }
+    // Java's path has no server data. Prefer an alternative that has some. Failing that, drop the
+    // comment if only the path without it exists.
     let in_use = alternatives.iter().map(String::as_str).find(|other| is_in_use(other));
     let existing =
         without_comment.filter(|path| !Path::new(whole).exists() && Path::new(path).exists());

@@ -28,6 +28,8 @@ impl Loader {
                 None
             });
 
+        // No proposed configuration is passed, because there is no `.dynamic.next` file under this
+        // option.
         let known = MembershipRecord::begin(me, listed, None, copy);
         let active = known.active.clone();
         // Both flags are cleared. `is_from_record` would make the server rewrite zoo.cfg, which it

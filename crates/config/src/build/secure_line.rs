@@ -58,7 +58,9 @@ impl Loader {
     }
 }
 
-/// Whether the own line has a TLS port, or `reconfig` would accept one for it.
+/// Whether this server has a TLS port in its own line, or could get one by a reconfiguration.
+/// `reconfig` accepts such a port if `oxkeeper.compatibleWith` is 3.10 or later, or if some
+/// member's line already has one.
 pub(super) fn expects_secure_line(config: &ServerConfig) -> bool {
     let is_3_10 = config.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
     let is_accepted = config.reconfig_enabled && (is_3_10 || has_secure_line(config));

@@ -123,6 +123,8 @@ impl Loader {
         };
 
         for scheme in &schemes {
+            // `class` is the beginning of the name of the provider class that the error recommends.
+            // It is empty if no provider has this scheme.
             let (is_known, class) = match scheme.as_str() {
                 "ip" => (true, "IP"),
                 "digest" => (self.get(rows::DIGEST_AUTH_ENABLED), "Digest"),
@@ -157,6 +159,8 @@ impl Loader {
         EffectiveProperties(texts.collect())
     }
 
+    /// Returns the superuser's digest, or `None` if it is unset or empty. Warns if it does not have
+    /// the form `user:hash`.
     pub(super) fn super_digest(&mut self) -> Option<Secret> {
         let digest = self.get(rows::SUPER_DIGEST)?;
         if !digest.contains(':') {
@@ -170,8 +174,9 @@ impl Loader {
         Some(Secret(digest)).filter(|digest| !digest.0.is_empty())
     }
 
-    /// Warns if `snapshot` and `restore`, which use ZooKeeper's access check, require less
-    /// authentication than the client port.
+    /// Warns if the AdminServer commands `snapshot` and `restore` require less authentication than
+    /// the client port. As in ZooKeeper, they check only the ACL of `/`, so with an open ACL anyone
+    /// can read or replace the whole tree through them.
     pub(super) fn warn_of_admin_bypass(&mut self, config: &ServerConfig) {
         let Some(admin) = &config.operator.admin else { return };
         let needs_auth = config.security.enforced_schemes.is_some();

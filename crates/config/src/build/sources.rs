@@ -38,6 +38,8 @@ impl Loader {
         let mut last_by_key: BTreeMap<&str, (&str, &'static str)> = BTreeMap::new();
         for definition in &request.definitions {
             self.properties.insert(definition.key.clone(), trim(&definition.value).to_owned());
+            // A flag that is meant for another program is kept as a property above, but sets no
+            // option.
             if !definition.is_foreign() {
                 last_by_key.insert(&definition.key, (&definition.value, definition.origin));
             }
@@ -51,6 +53,8 @@ impl Loader {
 
     /// Adds one `-D` flag. `is_overridden` says that `zookeeper.<key>` is defined too.
     fn add_definition(&mut self, key: &str, text: &str, location: Origin, is_overridden: bool) {
+        // An unknown key without `zookeeper.` may belong to the JVM or another program, so it is
+        // not treated as a misspelled option.
         let may_be_misspelled = key.starts_with("zookeeper.");
         self.record_security_setting(key, text, &location, may_be_misspelled);
 
@@ -86,6 +90,8 @@ impl Loader {
                     self.insert_property(name, row, text, location, key);
                 }
             }
+            // The next two arms warn about an option that lacks its `zookeeper.` prefix. Patterns
+            // such as `server.*` are left out, and are treated as properties of other programs.
             Some(row) if row.scope == Scope::FileOrProperty && !row.name.ends_with('*') => {
                 self.warn_no_effect(
                     Some(name),
@@ -209,6 +215,8 @@ impl Loader {
         }
     }
 
+    /// Adds one entry of zoo.cfg. `has_dynamic_file` says that zoo.cfg sets `dynamicConfigFile`, in
+    /// which case it must not list members itself.
     fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
         let may_be_misspelled = true;
         self.record_security_setting(key, text, &origin, may_be_misspelled);
@@ -240,6 +248,7 @@ impl Loader {
                 self.properties.insert(property.clone(), text.to_owned());
                 self.insert_property(key, row, text, origin, &property);
             }
+            // The key is unknown, or is an option that works only as `-D<name>`. It sets no option.
             bare_or_unknown => {
                 // As in Java, `metricsProvider.*` keys do not become system properties.
                 if !key.starts_with("metricsProvider.") {
@@ -290,8 +299,9 @@ impl Loader {
         Ok(())
     }
 
-    /// Reads the configuration that was proposed before the last stop. As in Java, an unreadable
-    /// file is ignored, and a wrong one is an error.
+    /// Reads `<zoo.cfg>.dynamic.next`, the configuration that was proposed before the last
+    /// shutdown. As in ZooKeeper, an unreadable file is ignored, but an invalid configuration in it
+    /// is an error.
     fn read_last_seen(&mut self, config_file: &Path) {
         let path = dynamic::sibling_path(config_file, DynamicConfigFiles::NEXT);
         if !path.exists() {
@@ -332,7 +342,7 @@ impl Loader {
     }
 }
 
-/// Whether a key belongs to the list of members.
+/// Whether a key belongs to the list of members: `server.N`, `group.N` or `weight.N`.
 pub(crate) fn is_quorum_key(key: &str) -> bool {
     [rows::SERVERS, rows::GROUPS, rows::WEIGHTS].iter().any(|family| family.matches_prefix(key))
 }

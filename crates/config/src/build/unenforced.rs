@@ -14,8 +14,10 @@ use crate::table::{self, SecureWhen};
 use crate::{ServerConfig, rows};
 
 impl Loader {
-    /// Warns about a key that has no effect. If the `intended` option is a strict security
-    /// setting, the decision is deferred to [`Self::reject_ineffective_security`].
+    /// Reports a key that has no effect. `intended` is the option that the operator probably meant,
+    /// and `text` is the key's value. If the key was meant to turn on a strict security setting,
+    /// the message is held back: [`Self::reject_ineffective_security`] later makes it a warning or
+    /// an error.
     pub(super) fn warn_no_effect(&mut self, intended: Option<&str>, text: &str, message: String) {
         let is_strict_security = |intended: &&str| {
             table::find(intended)
@@ -99,11 +101,17 @@ impl Loader {
             rows::REQUIRE_CLIENT_SASL.name,
         ];
         let is_unenforced = |requested: &&SecuritySetting| match requested.option {
+            // A JVM's TLS restrictions never apply here, which matters only if some port uses TLS.
             _ if requested.is_for_jvm() => has_tls,
+            // Without any TLS port, there is nothing that a TLS option could fail to protect.
             option if option.starts_with("ssl.") && !has_tls => false,
+            // These options all make authentication mandatory, so any of them satisfies a request
+            // for another.
             option if mandatory_auth_options.contains(&option) => {
                 config.security.enforced_schemes.is_none()
             }
+            // The check of connecting servers also depends on `ssl.quorum.hostnameVerification`, so
+            // it is not enforced while that option is left at its lenient default.
             option
                 if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
                     && has_quorum_tls
@@ -114,6 +122,7 @@ impl Loader {
             option => !requested.is_enforced_by(self.values.get(option)),
         };
 
+        // `unapplied` are the settings in files such as `java.env` that never reached the server.
         let unapplied = request.unapplied_security_settings();
         let configured =
             self.security_settings.iter().filter(|requested| !self.is_overridden(requested));
@@ -137,7 +146,8 @@ impl Loader {
             .cloned()
             .collect();
 
-        // These settings have caused no warning while the keys were read.
+        // Most unenforced settings caused a warning when their key was read. These two kinds did
+        // not, so they get one now, as do the settings from the environment.
         let is_unreported = |requested: &&SecuritySetting| {
             requested.is_for_jvm()
                 || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
@@ -149,11 +159,12 @@ impl Loader {
         unenforced
     }
 
-    /// Returns whether a valid value has overridden the requested one, as a line of zoo.cfg
-    /// overrides a property.
+    /// Returns whether the operator has withdrawn a requested setting by giving its option another
+    /// valid value, for example with a line in zoo.cfg that overrides a `-D` flag. Such a setting
+    /// is not reported as unenforced.
     fn is_overridden(&self, requested: &SecuritySetting) -> bool {
-        // The schemes apply only with `enforce.auth.enabled`, so a valid value of that option
-        // decides whether they are wanted.
+        // `enforce.auth.schemes` applies only together with `enforce.auth.enabled`. Any valid value
+        // of the latter is therefore the operator's decision, and overrides a request for schemes.
         let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
             rows::ENFORCE_AUTH_ENABLED.name
         } else {
@@ -168,8 +179,9 @@ impl Loader {
             && (option != requested.option || !requested.is_enforced_by(self.values.get(option)))
     }
 
-    /// Returns whether members accept a certificate for the wrong host only because
-    /// `ssl.quorum.hostnameVerification` is not set. They do so if `fips-mode` is true.
+    /// Returns whether members accept a certificate that does not match the peer's host, only
+    /// because `ssl.quorum.hostnameVerification` is not set. That is the behaviour while
+    /// `fips-mode` is true.
     fn is_unchecked_by_default(&self, config: &ServerConfig) -> bool {
         config.security.fips_mode && !self.has_value(rows::QUORUM_HOSTNAME_VERIFICATION)
     }

@@ -28,8 +28,8 @@ impl Loader {
     /// Parses one setting. Returns `None` if the default applies, or after reporting a problem.
     fn read_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, property } = setting;
-        // An empty property or host is not an error. Any other empty option of zoo.cfg is parsed
-        // like a normal text below.
+        // An empty value is tolerated for hosts, and for options that can be system properties. For
+        // the other options, which exist only in zoo.cfg, it is parsed like any text below.
         if text.is_empty() && (row.scope != Scope::File || row.kind == Kind::Host) {
             return self.read_empty_value(name, setting);
         }
