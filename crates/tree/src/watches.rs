@@ -351,7 +351,8 @@ impl Watches {
         let watcher_paths = &mut self.watchers[watcher as usize];
         watcher_paths.counts[table as usize] += 1;
         watcher_paths.id_count += u32::from(watcher_paths.ids.insert(id));
-        if table == Table::Data && !std::mem::replace(&mut watcher_paths.is_listed, true) {
+        if table == Table::Data && !watcher_paths.is_listed {
+            watcher_paths.is_listed = true;
             self.listed_watchers += 1;
         }
 

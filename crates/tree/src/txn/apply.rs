@@ -399,7 +399,8 @@ impl Tree {
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         // Reject paths with an empty name, which only a faulty leader sends. In a snapshot, a child
         // of the root with an empty name would have the path "/", which is the terminator.
-        if path.starts_with("//") || name.is_empty() && path.len() > 1 {
+        let has_trailing_slash = name.is_empty() && path.len() > 1;
+        if path.starts_with("//") || has_trailing_slash {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
 

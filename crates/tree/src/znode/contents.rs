@@ -494,7 +494,8 @@ impl Contents {
             return None;
         }
 
-        let is_first = !std::mem::replace(&mut self.sizes[size].has_pages, true);
+        let is_first = !self.sizes[size].has_pages;
+        self.sizes[size].has_pages = true;
         self.pages.push(Page {
             size: size as u8,
             is_open: true,
