@@ -214,8 +214,9 @@ impl ServerConfig {
             });
         let mut limits = Limits::new(throttle, large_requests);
 
-        let by_container = || Budget::default_bytes(resources::cgroup_limit_bytes());
-        limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
+        let default_unsent_bytes = || Budget::default_bytes(resources::cgroup_limit_bytes());
+        limits.unsent =
+            Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(default_unsent_bytes));
         limits.rates.replace(&self.clients.rate_limits);
         limits
     }

@@ -253,12 +253,12 @@ pub(super) fn sibling_path(config_file: &Path, suffix: &str) -> PathBuf {
 /// `clientPortAddress` count as moved. Unlike in Java, comments, order and escapes are preserved.
 fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
     let has_moved = |key: &str| {
-        let is_member = is_quorum_key(key)
+        let is_membership_key = is_quorum_key(key)
             || key.starts_with(rows::DYNAMIC_CONFIG_FILE.name)
             || key.starts_with(rows::PEER_TYPE.name);
         let is_client_port =
             [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name].contains(&key);
-        is_member || has_client_port && is_client_port
+        is_membership_key || (has_client_port && is_client_port)
     };
     // zoo.cfg was valid at startup. If it can no longer be parsed, no entry is removed.
     let entries = properties::parse(text).unwrap_or_default();

@@ -179,7 +179,7 @@ pub fn closest_match(
     let length = name.chars().count();
     // One edit is tolerated for every four characters, but at least one and at most four.
     let allowed = (length / 4).clamp(1, 4);
-    let letters = |name: &str| {
+    let sorted_letters = |name: &str| {
         let mut letters: Vec<char> = name.to_ascii_lowercase().chars().collect();
         letters.sort_unstable();
         letters
@@ -191,7 +191,7 @@ pub fn closest_match(
         .map(|known| (edit_distance(&lower, &known.to_ascii_lowercase()), known))
         // Two transposed letters are one mistake, though a distance of two.
         .filter(|&(distance, known)| {
-            distance <= allowed || (distance == 2 && letters(known) == letters(name))
+            distance <= allowed || (distance == 2 && sorted_letters(known) == sorted_letters(name))
         })
         .min()
         .map(|(_, known)| known)

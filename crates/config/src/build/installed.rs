@@ -123,8 +123,9 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
 
     // Hadoop's cluster managers also install zoo.cfg on hosts that run only clients. Such a host
     // has no `myid`, and is not a member.
-    if config.my_id.is_none() && !config.data_dir.as_deref().is_some_and(may_have_unreadable_my_id)
-    {
+    let may_have_my_id =
+        config.my_id.is_some() || config.data_dir.as_deref().is_some_and(may_have_unreadable_my_id);
+    if !may_have_my_id {
         return false;
     }
 
@@ -137,8 +138,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
     // `myid` may exist but cannot be read, so any `server.N` line may be this server's. Unless an
     // option gives the port, it is enough that one of the lines has the default port.
     let Some(my_id) = config.my_id else {
-        return has_default_port
-            || port.is_none() && members.members.values().any(lists_default_port);
+        let is_default_port_listed = || members.members.values().any(lists_default_port);
+        return has_default_port || (port.is_none() && is_default_port_listed());
     };
     match members.members.get(&Sid(my_id)) {
         // The port was read from the dynamic configuration, possibly from its copy in the data

@@ -64,7 +64,7 @@ impl Loader {
 pub(super) fn expects_secure_line(config: &ServerConfig) -> bool {
     let is_3_10 = config.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
     let is_accepted = config.reconfig_enabled && (is_3_10 || has_secure_line(config));
-    config.security.secure_line_address.is_some() || config.ensemble.is_some() && is_accepted
+    config.security.secure_line_address.is_some() || (config.ensemble.is_some() && is_accepted)
 }
 
 /// Whether the line of any member, including this server, has a TLS port.
