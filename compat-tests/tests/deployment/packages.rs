@@ -532,6 +532,7 @@ fn tarball_works_like_the_apache_distribution() {
         "bin/zkCli.sh",
         "conf/zoo_sample.cfg",
         "docs/images/console.png",
+        "docs/operations.md",
         "docs/operate/monitor.md",
         "share/man/man1/oxkeeper.1.gz",
         "share/man/man5/zoo.cfg.5.gz",

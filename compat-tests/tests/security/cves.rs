@@ -247,7 +247,7 @@ fn start_with_trace_log(options: &Options) -> Server {
 
 /// Without a CVE number: a session's password is derived from its id by a public rule, so that
 /// sessions can move between servers. Ours must accept what Java accepts and nothing else
-/// (docs/operate/security.md).
+/// (docs/security.md).
 fn resume_with_passwords(_case: &str, subject: Subject) {
     let server = Server::start(subject, &Options::test_defaults());
     let mut victim = Connection::open(server.address()).expect("a socket");

@@ -42,6 +42,9 @@ mod tests {
     use oxkeeper_testkit::manual::{self, Page};
     use std::collections::BTreeMap;
 
+    /// The pages to which messages and packages of version 0.2.0 refer.
+    const RELEASED: [&str; 5] = ["backup", "configuration", "containers", "operations", "tools"];
+
     /// The installed files, by their paths.
     struct Installed(BTreeMap<String, Page>);
 
@@ -117,6 +120,10 @@ mod tests {
                 let target = path.trim_end_matches('.').into();
                 links.push(Link { file: file.clone(), base: String::new(), target });
             }
+        }
+        for name in RELEASED {
+            let target = format!("docs/{name}.md");
+            links.push(Link { file: "version 0.2.0".into(), base: String::new(), target });
         }
         Installed::new().assert_resolved(&links);
     }
