@@ -13,7 +13,7 @@ pub use snapshot_file::SnapshotFile;
 
 use crate::access::{CopyDisk, Owner, Readers};
 use crate::corruption::inspect_live_log;
-use crate::snapshot::{Snapshot, exact_from, load_from_disk, verify};
+use crate::snapshot::{Snapshot, first_exact_zxid, load_from_disk, verify};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
@@ -293,7 +293,7 @@ fn restore_from(
     }
 
     let base = file.zxid;
-    let exact = exact_from(disk, &path, &snapshot)?;
+    let exact = first_exact_zxid(disk, &path, &snapshot)?;
     if wanted.is_some_and(|wanted| exact > wanted) {
         return Ok(Attempt::TryOlder(fuzzy(exact)));
     }

@@ -244,7 +244,7 @@ pub struct Verdict {
     pub digest: Option<SnapshotDigest>,
     /// zxid up to which the log must be replayed before the state is exact. Java writes snapshots
     /// while transactions continue, so they may contain changes after the zxid in their name.
-    pub exact_from: Zxid,
+    pub first_exact_zxid: Zxid,
     /// Something unusual that does no harm.
     pub note: Option<String>,
     /// The first problem; `None` for a healthy snapshot.
@@ -284,7 +284,7 @@ fn verify_with(
         sessions: 0,
         zxid: None,
         digest: None,
-        exact_from: Zxid::ZERO,
+        first_exact_zxid: Zxid::ZERO,
         note: None,
         problem: None,
     };
@@ -300,7 +300,7 @@ fn verify_with(
         sessions: snapshot.sessions,
         zxid: name_zxid,
         digest: end.digest,
-        exact_from: latest_zxid(&disk, path, name_zxid, end)?,
+        first_exact_zxid: latest_zxid(&disk, path, name_zxid, end)?,
         note: None,
         problem: snapshot.end.as_ref().err().cloned(),
     };
@@ -330,11 +330,11 @@ fn verify_with(
                 "digest not verified: it was recorded at zxid {}, before the last transaction",
                 digest.zxid
             ));
-        } else if verdict.exact_from > zxid || digest.zxid > zxid {
+        } else if verdict.first_exact_zxid > zxid || digest.zxid > zxid {
             verdict.note = Some(format!(
                 "fuzzy snapshot with changes up to zxid {}: its digest can be verified only after \
                  the log is replayed",
-                verdict.exact_from.max(digest.zxid)
+                verdict.first_exact_zxid.max(digest.zxid)
             ));
         } else if snapshot.has_non_ascii_path {
             verdict.note = Some(format!("digest not verified: {CHARSET_EXPLANATION}"));
@@ -349,8 +349,8 @@ fn verify_with(
     Ok(verdict)
 }
 
-/// See [`Verdict::exact_from`].
-pub(crate) fn exact_from(
+/// Returns the zxid up to which the log must be replayed before the state of a snapshot is exact.
+pub(crate) fn first_exact_zxid(
     disk: &DiskRef,
     path: &Path,
     snapshot: &Snapshot,

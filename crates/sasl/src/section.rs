@@ -135,7 +135,8 @@ impl JaasFile {
 
             if is_known {
                 remarks.extend(module.unknown_options(is_kerberos).map(|(option, position)| {
-                    let (class, place) = (module.class.clone(), place(position));
+                    let class = module.class.clone();
+                    let place = place(position);
                     let error = SectionError::Option { class, option, place };
                     format!("{error} (it is ignored, as in Java)")
                 }));

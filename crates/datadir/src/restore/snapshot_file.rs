@@ -71,7 +71,7 @@ impl SnapshotFile {
         // loss.
         let config = loaded.tree.get(oxkeeper_proto::path::CONFIG);
         let version = config.map_or(Zxid::ZERO, |node| Zxid(node.stat().mzxid));
-        let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?.max(version);
+        let zxid = snapshot::first_exact_zxid(&RealDisk::shared(), path, &loaded)?.max(version);
         let mut tree = loaded.tree;
         tree.set_last_zxid(zxid);
 

@@ -116,7 +116,7 @@ fn election_succeeds_in_a_partial_partition() {
 /// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
 /// leader sends transactions of its own epoch.
 #[test]
-fn a_new_epoch_does_not_hide_a_removed_log() {
+fn removed_log_is_detected_after_a_new_epoch() {
     assert_eq!(
         run_seeds(89_099, 1, None).reloads.completed,
         0,
