@@ -257,6 +257,7 @@ fn find_and_du_fail_on_bad_arguments_missing_paths_and_closed_sessions() {
         ("find /none /a", 1, "/a\nNode does not exist: /none\n"),
         ("du /none --json", 1, "\"error\":\"NoNode\""),
         ("du -h --max-depth=0 /a", 0, "6\t1\t/a\n"),
+        ("du -s /a/", 0, "6\t1\t/a\n"),
         ("du /a a", 1, "Path must start with / character"),
         ("du -d x", 1, "Invalid value for -d: `x`"),
         ("du -s -d 1", 1, "cannot be combined"),

@@ -34,9 +34,11 @@ impl<'a> Scan<'a> {
         max_depth: usize,
         mut visit: impl FnMut(&[Znode]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let whole_tree = ["/".to_owned()];
-        let roots = if roots.is_empty() { &whole_tree } else { roots };
-        for root in roots {
+        let mut roots: Vec<&str> = roots.iter().map(|root| without_trailing_slash(root)).collect();
+        if roots.is_empty() {
+            roots.push("/");
+        }
+        for root in &roots {
             path::validate(root, false).map_err(CallError::Path)?;
         }
 
@@ -85,6 +87,11 @@ impl<'a> Scan<'a> {
             "The output is incomplete: {count} znode{plural} could not be read."
         )))
     }
+}
+
+/// Unix's `find` and `du` accept `/app/` for `/app`.
+fn without_trailing_slash(root: &str) -> &str {
+    root.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(root)
 }
 
 /// Parses the value of an option that limits the depth.

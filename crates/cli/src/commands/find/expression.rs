@@ -89,7 +89,10 @@ impl Expression {
                 }
                 // These are the defaults of Unix's find.
                 "-a" | "-and" | "-print" => {}
-                _ if token.starts_with('/') => expression.roots.push(token.to_owned()),
+                // A later path is probably the rest of a pattern that a Unix shell has expanded.
+                _ if token.starts_with('/') && expression.tests.is_empty() => {
+                    expression.roots.push(token.to_owned());
+                }
                 _ => match take_value(token, &mut tokens)? {
                     value if token == "-maxdepth" => {
                         expression.max_depth = parse_depth(token, value)?
@@ -170,8 +173,8 @@ fn take_value<'a>(
 ) -> Result<&'a str, Failure> {
     let Some(name) = token.strip_prefix('-') else {
         return Err(Failure::refused(format!(
-            "Unexpected argument: `{token}`. Paths start with /, and patterns need quotes in a \
-             Unix shell. See `help find`."
+            "Unexpected argument: `{token}`. Paths start with / and precede the tests, and \
+             patterns need quotes in a Unix shell. See `help find`."
         )));
     };
 
@@ -205,7 +208,9 @@ impl Test {
             "-cmin" => (minutes().map(Self::CreatedMsAgo), MINUTES),
             "-ephemeral" => return Ok(Self::Ephemeral),
             "-owner" => {
-                (value.parse().ok().map(Self::Owner), "a session ID, such as 0x100001234560000")
+                // 0 is the owner of every persistent znode, so it would select all of them.
+                let session = value.parse().ok().filter(|session| *session != SessionId::NONE);
+                (session.map(Self::Owner), "a session ID, such as 0x100001234560000")
             }
             _ => unreachable!("{option} is in the table of options, and is no test"),
         };
@@ -354,6 +359,8 @@ mod tests {
             ("-mtime 1y", "Invalid value for -mtime"),
             ("-mmin 1h", "Invalid value for -mmin"),
             ("-owner alice", "Invalid value for -owner"),
+            ("-owner 0x0", "Invalid value for -owner"),
+            ("/a -path /a/b /a/c", "Unexpected argument: `/a/c`"),
             ("-maxdepth -1", "Invalid value for -maxdepth"),
             ("-name a !", "-not must be followed by a test"),
             ("! -maxdepth 1 -name a", "-not must be followed by a test"),
