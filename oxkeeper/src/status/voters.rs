@@ -121,12 +121,27 @@ impl<'a> Voters<'a> {
         // The leader notices a paused follower only after seconds, and a full disk only on a write.
         // So voters that have failed our own query are not counted, even if it lists them as in
         // sync.
-        let failed = self.servers.iter().filter(|server| !server.is_ok());
-        let failed: Vec<i64> = failed.filter_map(|it| Some(self.find_leader(it)?.1)).collect();
+        let mut failed_ids = Vec::new();
+        let mut unidentified = Vec::new();
+        for server in self.servers.iter().filter(|server| !server.is_ok()) {
+            if let Some((_, id)) = self.find_leader(server) {
+                failed_ids.push(id);
+            } else if server.health().is_none() && !unidentified.contains(&&server.address) {
+                unidentified.push(&server.address);
+            }
+        }
+
+        // A failed server without an id may be a voter under another name. The count holds only if
+        // the leader misses at least as many voters.
+        let voters = || leader.members.iter().filter(|member| has_vote(member));
+        let is_missed = |id: &i64| !quorum.in_sync.contains(id) && !failed_ids.contains(id);
+        if unidentified.len() > voters().filter(|voter| is_missed(&voter.sid)).count() {
+            return FaultTolerance::Unknown("a failed server may be one of the voters");
+        }
 
         FaultTolerance::Majority {
-            in_sync: quorum.in_sync.iter().filter(|id| !failed.contains(id)).count(),
-            voters: leader.members.iter().filter(|member| has_vote(member)).count(),
+            in_sync: quorum.in_sync.iter().filter(|id| !failed_ids.contains(id)).count(),
+            voters: voters().count(),
         }
     }
 

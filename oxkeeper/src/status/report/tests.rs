@@ -95,7 +95,7 @@ ADDRESS         ROLE         ID  VOTE  LAG  ZXID         CONNECTIONS  NODES  LAT
 192.0.2.2:2181  follower     -   -     -    0x10000002a  4            7      0/0.2/9     3.9.6
 192.0.2.4:2181  down         4   yes   0    -            -            -      -           -        (timed out)
 192.0.2.9:2181  not serving  -   -     -    -            -            -      -           -        (No leader here)
-fault tolerance: 1 more voter may fail (4 of 5 in sync)";
+fault tolerance: unknown how many more voters may fail (a failed server may be one of the voters)";
     assert_eq!(report(servers).summary().join("\n"), expected);
 }
 
@@ -157,7 +157,8 @@ fn fault_tolerance_counts_the_voters_that_are_in_sync() {
     for (name, servers, expected) in [
         ("leader alone", vec![healthy(1)], 2),
         ("leader twice", vec![healthy(1), alias], 2),
-        ("no voter is down", vec![healthy(1), down(6), down(9)], 2),
+        ("no voter is down", vec![healthy(1), down(6)], 2),
+        ("under another name", vec![leader_with(|it| it.in_sync.truncate(4)), down(9)], 1),
         ("one is missing", vec![leader_with(|it| it.in_sync.truncate(4)), down(5)], 1),
         ("no quorum", vec![leader_with(|it| it.in_sync.truncate(2))], 0),
         ("the leader has not noticed", vec![healthy(1), down(5), down(5), full_disk], 0),
@@ -165,6 +166,9 @@ fn fault_tolerance_counts_the_voters_that_are_in_sync() {
     ] {
         assert_eq!(report(servers).json()["fault_tolerance"], expected, "{name}");
     }
+
+    let line = report(vec![healthy(1), down(4)]).summary().pop().unwrap();
+    assert_eq!(line, "fault tolerance: 1 more voter may fail (4 of 5 in sync)");
 
     let even = FaultTolerance::Majority { in_sync: 4, voters: 4 };
     assert_eq!(even.to_string(), "1 more voter may fail (4 of 4 in sync)");
@@ -183,6 +187,7 @@ fn fault_tolerance_is_unknown_without_one_leader_of_a_majority_quorum() {
         (report(vec![oxkeeper(1, |it| it.quorum = None)]), "does not report"),
         (report(vec![oxkeeper(1, |it| it.serving = "reads".to_owned())]), "writes"),
         (Report { conflicts: vec![conflict], ..report(vec![healthy(1)]) }, "split brain"),
+        (report(vec![healthy(1), down(9)]), "may be one of the voters"),
         (with_rule(Quorum::GROUPS), "groups or weights"),
         (with_rule(Quorum::ORACLE), "oracle"),
         (with_rule(Quorum::RECONFIGURATION), "reconfiguration"),
