@@ -227,7 +227,13 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
 /// Returns how to start or stop a server, if the arguments are a command of `zkServer.sh` such as
 /// `start`. A configuration file of that name takes precedence.
 pub(crate) fn service_advice(arguments: &[String]) -> Option<String> {
-    let command = arguments.iter().find(|it| !it.starts_with("-D") && *it != "server")?;
+    // `zkServer.sh` takes `--config` before its command.
+    let arguments = match arguments {
+        [flag, _, rest @ ..] if flag == "--config" => rest,
+        _ => arguments,
+    };
+    let is_prefix = |it: &String| it.starts_with("-D") || it == "server";
+    let command = arguments.iter().find(|it| !is_prefix(it))?;
     let advice = match command.as_str() {
         "start" | "start-foreground" => {
             "To start a server, run one of:\n  \
@@ -272,6 +278,16 @@ pub(crate) fn suggestion(arguments: &[String]) -> Option<String> {
         && rest.first().filter(may_be_command).is_some_and(is_cli_command)
     {
         return Some(with_cli());
+    }
+
+    if let [flag, servers, command, rest @ ..] = arguments
+        && matches!(flag.as_str(), "-server" | "--server")
+        && matches!(command.as_str(), "status" | "4lw" | "bench")
+        && !servers.starts_with('-')
+        && !Path::new(command).exists()
+    {
+        let reordered = [command, flag, servers].into_iter().chain(rest);
+        return Some(reordered.map(|argument| quoted(argument)).collect::<Vec<_>>().join(" "));
     }
 
     let first = arguments.first().filter(may_be_command)?;

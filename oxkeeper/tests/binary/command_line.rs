@@ -80,6 +80,7 @@ fn commands_of_zkserver_say_how_to_start_and_stop_a_server() {
     for (line, part) in [
         ("start", "oxkeeper server --config zoo.cfg"),
         ("start --config zoo.cfg", "zkServer.sh start"),
+        ("--config zoo.cfg start", "zkServer.sh start"),
         ("server start", "zkServer.sh start"),
         ("start-foreground zoo.cfg", "zkServer.sh start"),
         ("stop", "zkServer.sh stop"),
@@ -101,6 +102,7 @@ fn status_4lw_and_bench_accept_the_server_option() {
         ("status --server=HOST/chroot --json", 0, "\"server\":\"HOST\""),
         ("status -server HOST 127.0.0.1:x", 2, "Invalid address 127.0.0.1:x"),
         ("status -server", 2, "a value is required"),
+        ("-server HOST status", 2, "status -server HOST"),
         ("4lw -server HOST srvr", 0, "Mode: standalone"),
         ("4lw srvr -server=HOST", 0, "Mode: standalone"),
         ("4lw srvr HOST -server HOST", 2, "cannot be used with"),
