@@ -143,6 +143,8 @@ pub struct Transaction {
     pub session: Session,
     pub zxid: i64,
     pub time_ms: i64,
+    /// Whether it has ended the session. After an expiry, no connection gets a reply to it.
+    pub ends_session: bool,
 }
 
 /// The response to [`Authors`].

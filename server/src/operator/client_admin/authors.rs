@@ -62,7 +62,7 @@ impl ClientAdmin {
 
         let mut by_zxid = BTreeMap::new();
         for (transaction, list) in transactions.iter().zip(candidates) {
-            if let Some(author) = choose(list, transaction.time_ms, missing.is_empty()) {
+            if let Some(author) = choose(&list, transaction.time_ms, missing.is_empty()) {
                 by_zxid.insert(transaction.zxid, author);
             }
         }
@@ -73,7 +73,7 @@ impl ClientAdmin {
 /// Picks the connection that made a transaction, from the last connection that the session had on
 /// each member by then. `is_complete` tells whether all members have responded.
 fn choose(
-    candidates: Vec<OnMember<SessionConnection>>,
+    candidates: &[OnMember<SessionConnection>],
     time_ms: i64,
     is_complete: bool,
 ) -> Option<OnMember<Author>> {
@@ -85,13 +85,19 @@ fn choose(
         let SessionConnection { since_ms, is_confirmed, .. } = candidate.item;
         (is_confirmed == Some(true) && since_ms < time_ms, since_ms)
     };
-    let OnMember { item: connection, member } = candidates.into_iter().max_by_key(rank)?;
+    let OnMember { item: connection, member } = candidates.iter().max_by_key(|it| rank(it))?;
 
     // This connection did not get the reply, so the client has moved to a member that is missing.
     if !is_complete && connection.is_confirmed == Some(false) {
         return None;
     }
-    Some(OnMember { item: connection.client?, member })
+
+    // A copied data directory has the session log of its source, so the server is then in doubt.
+    let is_same = |other: &&OnMember<SessionConnection>| {
+        other.item.since_ms == connection.since_ms && other.item.client == connection.client
+    };
+    let member = if candidates.iter().filter(is_same).count() == 1 { *member } else { None };
+    Some(OnMember { item: connection.client.clone()?, member })
 }
 
 /// Answers another member's request that begins with [`REQUEST_PREFIX`].
@@ -133,9 +139,12 @@ fn search_session_log(client_admin: &ClientAdmin, transactions: &[Transaction]) 
         let position = TxnPosition { zxid, time_ms: transaction.time_ms };
         let found = history.connection_at(session, position)?;
 
-        let last_zxid = found.client.as_ref().and_then(|client| {
-            found.last_zxid.or(open_connections.get(&(session, client.address)).copied())
-        });
+        let last_zxid = match &found.client {
+            Some(client) if !transaction.ends_session => {
+                found.last_zxid.or(open_connections.get(&(session, client.address)).copied())
+            }
+            _ => None,
+        };
         Some(SessionConnection {
             since_ms: found.begin_ms,
             is_confirmed: last_zxid.map(|last_zxid| last_zxid >= zxid),
@@ -163,7 +172,8 @@ fn last_zxids(
     let sessions: BTreeSet<SessionId> = transactions.iter().map(|it| it.session.0).collect();
     let mut zxids = BTreeMap::new();
     each_connection(client_admin, |_, _, info| {
-        if sessions.contains(&info.session) {
+        // The zxid is unknown before the first reply, and after `crst`.
+        if sessions.contains(&info.session) && info.stats.last_zxid > 0 {
             zxids.insert((info.session, address_of(&info)), Zxid(info.stats.last_zxid));
         }
     });
@@ -201,7 +211,7 @@ mod tests {
     fn chosen(connections: &[SessionConnection], is_complete: bool) -> Option<i64> {
         let candidates = (1..).zip(connections.iter().cloned());
         let candidates = candidates.map(|(member, item)| OnMember { item, member: Some(member) });
-        choose(candidates.collect(), TIME_MS, is_complete)?.member
+        choose(&candidates.collect::<Vec<_>>(), TIME_MS, is_complete)?.member
     }
 
     #[test]
@@ -226,6 +236,12 @@ mod tests {
         // The session log of Oxkeeper 0.5.0 has no last replies.
         let unknown = SessionConnection { is_confirmed: None, ..unconfirmed(100) };
         assert_eq!(chosen(&[unknown], false), Some(1));
+    }
+
+    #[test]
+    fn connection_in_two_session_logs_is_named_without_its_server() {
+        let copies = [1, 3].map(|member| OnMember { item: confirmed(100), member: Some(member) });
+        assert_eq!(choose(&copies, TIME_MS, true).map(|author| author.member), Some(None));
     }
 
     #[test]

@@ -89,7 +89,12 @@ fn add_authors(attached: &AttachedServer, page: &mut Changes) {
 fn transaction_of(entry: &ChangeOrGap) -> Option<Transaction> {
     let ChangeOrGap::Change(change) = entry else { return None };
     let zxid = Zxid::from_hex(&change.zxid)?;
-    Some(Transaction { session: change.session?, zxid: zxid.0, time_ms: change.time_ms })
+    Some(Transaction {
+        session: change.session?,
+        zxid: zxid.0,
+        time_ms: change.time_ms,
+        ends_session: change.with_session.is_some(),
+    })
 }
 
 /// Reads the newest changes to `path` up to the zxid `until`, and returns what the caller may see
