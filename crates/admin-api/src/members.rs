@@ -143,7 +143,7 @@ pub struct Transaction {
     pub session: Session,
     pub zxid: i64,
     pub time_ms: i64,
-    /// Whether it has ended the session. After an expiry, no connection gets a reply to it.
+    /// Whether an expiry or an operator has ended the session, so that no connection got a reply.
     pub ends_session: bool,
 }
 

@@ -131,11 +131,13 @@ impl<'a> Voters<'a> {
             }
         }
 
-        // A failed server without an id may be a voter under another name. The count holds only if
-        // the leader misses at least as many voters.
+        // A failed server without an id may be a voter under another name. That is harmless if the
+        // leader already reports that voter as out of sync. If there are more such servers than
+        // such voters, `in_sync` may include a voter that has failed.
         let voters = || leader.members.iter().filter(|member| has_vote(member));
-        let is_missed = |id: &i64| !quorum.in_sync.contains(id) && !failed_ids.contains(id);
-        if unidentified.len() > voters().filter(|voter| is_missed(&voter.sid)).count() {
+        let could_be_unidentified =
+            |id: &i64| !quorum.in_sync.contains(id) && !failed_ids.contains(id);
+        if unidentified.len() > voters().filter(|voter| could_be_unidentified(&voter.sid)).count() {
             return FaultTolerance::Unknown("a failed server may be one of the voters");
         }
 
@@ -177,6 +179,7 @@ impl<'a> Voters<'a> {
             let Some(health) = health else { continue };
             let id = match &own {
                 Some(own) if is_in_ensemble(own, health) => own_id(own),
+                // A server that is down or not serving reports no id, so its address must tell.
                 None if server.mode().is_none() => id_at(&server.address, &leader.address, health),
                 _ => None,
             };

@@ -92,12 +92,15 @@ fn choose(
         return None;
     }
 
+    let client = connection.client.clone()?;
+
     // A copied data directory has the session log of its source, so the server is then in doubt.
     let is_same = |other: &&OnMember<SessionConnection>| {
-        other.item.since_ms == connection.since_ms && other.item.client == connection.client
+        let address = other.item.client.as_ref().map(|it| &it.address);
+        other.item.since_ms == connection.since_ms && address == Some(&client.address)
     };
     let member = if candidates.iter().filter(is_same).count() == 1 { *member } else { None };
-    Some(OnMember { item: connection.client.clone()?, member })
+    Some(OnMember { item: client, member })
 }
 
 /// Answers another member's request that begins with [`REQUEST_PREFIX`].

@@ -22,8 +22,8 @@ use oxkeeper_admin_api::members::Transaction;
 use oxkeeper_admin_api::routes::ChangesQuery;
 use oxkeeper_auth::{Identity, Schemes, user_name};
 use oxkeeper_history::{
-    Action, Bound, Budget, Data, Detail, Entry, Error, Event, History, Line, Query, Scope, Source,
-    Value as Version, difference,
+    Action, Bound, Budget, CloseReason, Data, Detail, Entry, Error, Event, History, Line, Query,
+    Scope, Source, Value as Version, difference,
 };
 use oxkeeper_proto::acl::AclEntry;
 use oxkeeper_proto::{AclList, SessionId, Zxid, path, perms};
@@ -93,7 +93,7 @@ fn transaction_of(entry: &ChangeOrGap) -> Option<Transaction> {
         session: change.session?,
         zxid: zxid.0,
         time_ms: change.time_ms,
-        ends_session: change.with_session.is_some(),
+        ends_session: change.with_session.is_some_and(|how| how != CloseReason::Closed.name()),
     })
 }
 
