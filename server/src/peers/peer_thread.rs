@@ -158,6 +158,7 @@ impl Peers {
             socket,
         };
 
+        // The sockets share one poll, so each kind takes its tokens from a range of its own.
         let peers = Self {
             host,
             poll,
