@@ -88,6 +88,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "session",
             "top",
             "commands",
+            "suggestion",
             "invocation",
             "manual",
             "editor",
