@@ -70,11 +70,13 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("ensemble::reconfig", 1, 3, 2),
     ("ensemble::roles", 1, 4, 2),
     ("monitoring::collectors", 2, 5, 1),
+    ("monitoring::console", 1, 1, 1),
     ("protocol::multi_read_limits", 2, 1, 1),
     ("security::drills", 2, 9, 2),
     ("security::secure_quorum", 1, 5, 2),
     ("storage::data_directories", 2, 2, 2),
     ("storage::drills", 2, 6, 1),
+    ("tools::cli", 1, 1, 2),
     ("tools::history", 2, 1, 1),
     // Their ignored tests compare ZooKeeper with itself.
     ("monitoring::admin_server", SOAK_ONLY, 0, 1),
