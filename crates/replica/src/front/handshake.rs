@@ -146,13 +146,8 @@ impl Front {
         }
 
         let last_zxid = context.tree.last_zxid();
-        // Until its first write, a ZooKeeper leader gives its clients the zxid `epoch << 32`. No
-        // transaction has it, but a server that has synchronised with that epoch or a later one
-        // knows everything before it.
         let seen = Zxid(request.last_zxid_seen);
-        let is_known_epoch_start = seen.counter() == 0
-            && matches!(self.service, Service::Full { epoch } if i64::from(seen.epoch()) <= epoch);
-        if seen > last_zxid && !is_known_epoch_start {
+        if seen > self.synchronised_through(last_zxid) {
             info!(
                 "Refusing session(0x{:x}) request for client {peer} as it has seen zxid 0x{:x} \
                  our last zxid is {last_zxid} client must try another server",
@@ -164,7 +159,27 @@ impl Front {
             }
             return false;
         }
+
+        // No transaction has the counter 0. An idle ZooKeeper leader gives such a zxid to clients.
+        if seen > last_zxid && seen.counter() != 0 {
+            warn!(
+                "Client {peer} has seen zxid {seen}, but the ensemble's data ends at {last_zxid}. \
+                 Unless the data was restored on purpose, writes have been lost"
+            );
+        }
         true
+    }
+
+    /// Returns the zxid up to which this server has every transaction of the ensemble.
+    ///
+    /// After synchronisation, that is at least the start of the leader's epoch, which a ZooKeeper
+    /// leader also compares with. No other member has a transaction between `last_zxid` and that
+    /// start, so a client that was refused for one would retry until the epoch's first write.
+    fn synchronised_through(&self, last_zxid: Zxid) -> Zxid {
+        match self.service {
+            Service::Full { epoch } => last_zxid.max(Zxid(epoch << 32)),
+            _ => last_zxid,
+        }
     }
 
     /// Refuses a connect request in read-only mode if it needs a global session. Returns `None` if

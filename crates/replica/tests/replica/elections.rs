@@ -376,10 +376,13 @@ fn a_renegotiated_longer_session_timeout_survives_an_election() {
     }
 }
 
-/// The client of an idle ZooKeeper leader has seen such a zxid.
+/// The client of an idle ZooKeeper leader has seen the start of an epoch. After a restore, a client
+/// has seen transactions of an earlier epoch that no member has.
 #[test]
-fn the_start_of_an_epoch_without_transactions_is_not_ahead_of_the_server() {
-    for (seen, is_accepted) in [(2 << 32, true), ((2 << 32) + 1, false), (3 << 32, false)] {
+fn zxids_up_to_the_start_of_an_epoch_without_transactions_are_not_ahead_of_the_server() {
+    let cases =
+        [((1 << 32) + 900, true), (2 << 32, true), ((2 << 32) + 1, false), (3 << 32, false)];
+    for (seen, is_accepted) in cases {
         let mut world = Ensemble::new([0; 3]);
         let (leader, followers) = (world.leader(), world.followers());
         let session = world.client(leader, 30_000).session;
