@@ -12,6 +12,7 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, SessionId};
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -155,17 +156,17 @@ impl Builder {
     }
 
     /// Sets the callback for events of watches and of the session. It runs on the client's thread,
-    /// and must not call blocking methods of the same client.
+    /// and must not call blocking methods of the same client. If it panics, the client continues.
     #[must_use]
-    pub fn on_event(mut self, on_event: impl FnMut(Event) + Send + 'static) -> Self {
-        self.on_event = Box::new(on_event);
+    pub fn on_event(mut self, mut on_event: impl FnMut(Event) + Send + 'static) -> Self {
+        self.on_event = Box::new(move |event| run_callback(|| on_event(event)));
         self
     }
 
     /// Sets a callback for log lines. By default they go to the `log` crate.
     #[must_use]
-    pub fn on_log(mut self, on_log: impl FnMut(Level, &str) + Send + 'static) -> Self {
-        self.on_log = Some(Box::new(on_log));
+    pub fn on_log(mut self, mut on_log: impl FnMut(Level, &str) + Send + 'static) -> Self {
+        self.on_log = Some(Box::new(move |level, text| run_callback(|| on_log(level, text))));
         self
     }
 
@@ -212,6 +213,12 @@ impl Builder {
         let handle = Handle::start(options, Box::new(sink)).map_err(Error::Io)?;
         Ok(ZooKeeper { handle, shared, next_tag: AtomicU64::new(1) })
     }
+}
+
+/// Keeps a panic from stopping the client's thread, for which callers would then wait forever. Java's
+/// client does the same for an exception in a watcher. The panic hook has reported the panic.
+fn run_callback(callback: impl FnOnce()) {
+    drop(catch_unwind(AssertUnwindSafe(callback)));
 }
 
 /// The watcher id for session events. Both ids lead to the same `on_event` callback.

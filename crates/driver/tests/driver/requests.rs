@@ -191,6 +191,18 @@ fn calls_return_their_replies() {
 }
 
 #[test]
+fn calls_complete_after_a_callback_has_panicked() {
+    let server = Server::start();
+    let builder = builder(&server).on_event(|_| panic!("event")).on_log(|_, _| panic!("log"));
+    let zookeeper = builder.start().unwrap();
+
+    assert_eq!(zookeeper.wait_connected(TIMEOUT), State::Connected);
+    assert_eq!(zookeeper.get("/a", false).unwrap().0.as_deref(), Some(&b"/a"[..]));
+    zookeeper.close();
+    assert_eq!(server.behaviour.closed_sessions.load(Ordering::SeqCst), 1);
+}
+
+#[test]
 fn requests_of_many_threads_complete_once_and_in_order() {
     const THREADS: usize = 4;
     const REQUESTS: usize = 20_000;
