@@ -368,7 +368,11 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 /// Deletes all but the newest `retain` snapshots and the logs that they need.
-pub(crate) fn purge_old_files(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
+pub(crate) fn purge_old_files(
+    log: &Path,
+    snap: &Path,
+    retain: i32,
+) -> Result<purge::Purged, Failure> {
     let retain = usize::try_from(retain).unwrap_or(usize::MAX);
     purge::purge(log, snap, retain, &LocalZone::new(), &mut io::stdout(), &mut io::stderr())
 }

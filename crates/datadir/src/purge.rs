@@ -4,12 +4,21 @@
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::{DiskRef, RealDisk, names, snapshot};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// The smallest number of snapshots to keep.
 pub const MIN_RETAINED: i32 = 3;
+
+/// The numbers of files that a purge has deleted, and has failed to delete.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Purged {
+    /// Files that were deleted.
+    pub deleted: usize,
+    /// Obsolete files that could not be deleted.
+    pub failed: usize,
+}
 
 /// Deletes all but the newest `retain` healthy snapshots, and the logs that only older ones need.
 /// Prints the name of each deleted file. The directories are those of zoo.cfg, or the `version-2`
@@ -24,7 +33,7 @@ pub fn purge(
     calendar: &dyn Calendar,
     out: &mut dyn Write,
     err: &mut dyn Write,
-) -> Result<(), Failure> {
+) -> Result<Purged, Failure> {
     let logs = version_directory(log_directory)?;
     let snapshots = version_directory(snapshot_directory)?;
     let disk = RealDisk::shared();
@@ -51,7 +60,7 @@ pub fn purge(
             )?,
         }
     }
-    let Some(oldest_kept) = oldest_kept else { return Ok(()) };
+    let Some(oldest_kept) = oldest_kept else { return Ok(Purged::default()) };
 
     // Snapshots go first, so that none is ever left without the log after it. (Java deletes logs
     // first.)
@@ -71,17 +80,24 @@ pub fn purge(
             .map(|(_, name)| logs.join(name)),
     );
 
+    let mut purged = Purged::default();
     for path in obsolete {
         let modified =
             std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
         let epoch_ms =
             modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         writeln!(out, "Removing file: {}\t{}", calendar.medium(epoch_ms), path.display())?;
-        if std::fs::remove_file(&path).is_err() {
-            writeln!(err, "Failed to remove {}", path.display())?;
+        match std::fs::remove_file(&path) {
+            Ok(()) => purged.deleted += 1,
+            // The server's own purge may run at the same time.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(_) => {
+                purged.failed += 1;
+                writeln!(err, "Failed to remove {}", path.display())?;
+            }
         }
     }
-    Ok(())
+    Ok(purged)
 }
 
 /// Returns the directory with the files: this one if it is a `version-2`, or else the `version-2`

@@ -257,11 +257,19 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
         }
     }
 
-    java::purge_old_files(
-        &server_directories.log,
-        &server_directories.data,
-        *matches.get_one::<i32>("count").expect("it has a default"),
-    )?;
+    let retain = *matches.get_one::<i32>("count").expect("it has a default");
+    let purged = java::purge_old_files(&server_directories.log, &server_directories.data, retain)?;
+    if purged.failed > 0 {
+        return Err(Failure::unexpected(format!(
+            "Cannot delete {} of the old files: check the permissions of their directory",
+            purged.failed
+        )));
+    }
+
+    // Only in a terminal, because cron sends mail for any output.
+    if purged.deleted == 0 && io::stderr().is_terminal() {
+        eprintln!("Nothing was deleted: the newest {retain} snapshots and their logs are kept");
+    }
     Ok(0)
 }
 

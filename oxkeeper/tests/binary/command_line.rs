@@ -3,6 +3,7 @@
 use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server, serves};
 use oxkeeper_testkit::wait_until;
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -115,4 +116,36 @@ fn status_4lw_and_bench_accept_the_server_option() {
         let [line, part] = [line, part].map(|it| it.replace("HOST", &server.address.to_string()));
         expect(directory, &line, code, &part);
     }
+}
+
+#[test]
+fn cleanup_fails_if_it_cannot_delete_an_old_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let mut server = Server::prepare(directory, LOOPBACK_ONLY).unwrap();
+    server.spawn(&mut command(directory, "zoo.cfg")).unwrap();
+    wait_until("the server", || serves(server.address));
+    server.kill();
+
+    let files = server.data_directory().join("version-2");
+    fs::rename(files.join("snapshot.0"), files.join("snapshot.a")).unwrap();
+    fs::write(files.join("log.2"), "").unwrap();
+    fs::write(files.join("log.3"), "").unwrap();
+
+    let cleanup = |mode| {
+        fs::set_permissions(&files, fs::Permissions::from_mode(mode)).unwrap();
+        let mut command = Command::new(BINARY);
+        if fs::metadata(&files).unwrap().uid() == 0 {
+            // Otherwise root ignores the mode.
+            command = Command::new("setpriv");
+            command.args(["--bounding-set=-dac_override", "--inh-caps=-dac_override", BINARY]);
+        }
+        command.args(["cleanup", "--config", "zoo.cfg"]).current_dir(directory).output().unwrap()
+    };
+    let [refused, deleted, repeated] = [0o555, 0o755, 0o755].map(cleanup);
+
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("Cannot delete 1 of the old files"));
+    assert!(deleted.status.success() && !files.join("log.2").exists(), "{deleted:?}");
+    assert!(repeated.status.success() && repeated.stderr.is_empty(), "{repeated:?}");
 }
