@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`pool`], [`load_threads`], [`source`] | generate load |
 //! | [`server`], [`ensemble`], `dataset` | start and fill servers, and read their resource use |
-//! | [`echo`], [`machine_pauses`] | show the machine's limits |
+//! | [`echo`], [`machine_pauses`], `disk_stalls` | show the machine's limits |
 //! | `small_requests`, `shapes` | measure throughput, latency and CPU time under load |
 //! | [`counts`], [`elections`], `growth`, `restarts`, `slow_disk` | the other benchmarks |
 //! | `page` | measures the figures of the manual, or compares two builds |
@@ -18,6 +18,7 @@
 pub mod command;
 pub mod counts;
 mod dataset;
+mod disk_stalls;
 pub mod echo;
 pub mod elections;
 pub mod endpoint;

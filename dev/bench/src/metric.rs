@@ -15,6 +15,8 @@ pub enum Metric {
     OthersCpuPercent,
     /// Share of the load's time during which the machine was paused, see `machine_pauses`.
     MachinePausedPercent,
+    /// The slowest fsync of a probe beside the servers, see `disk_stalls`.
+    SlowestFsyncMs,
     Milliseconds,
     Megabytes,
     ZnodeBytes,
@@ -48,6 +50,7 @@ impl Metric {
             Self::GeneratorCpuUs => "generator CPU us/op",
             Self::OthersCpuPercent => "other CPU %",
             Self::MachinePausedPercent => "machine paused %",
+            Self::SlowestFsyncMs => "slowest fsync ms",
             Self::Milliseconds => "ms",
             Self::Megabytes => "memory MB",
             Self::ZnodeBytes => "bytes/znode beside name and data",

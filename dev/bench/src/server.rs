@@ -423,6 +423,24 @@ pub fn other_cpu_percent((busy_before, total_before): (u64, u64), accounted: Dur
     others.max(0.0) * 100.0 / (total - total_before).max(1) as f64
 }
 
+/// Waits for the write-back of all files, and then for up to 30 s until the processors are idle.
+/// A JIT compiler continues after the load that has started it.
+pub(crate) fn wait_for_idle_machine() {
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const MAX_INTERVALS: usize = 150;
+    const MAX_BUSY_PERCENT: f64 = 15.0;
+
+    rustix::fs::sync();
+    for _ in 0..MAX_INTERVALS {
+        let before = machine_cpu();
+        std::thread::sleep(INTERVAL);
+        if other_cpu_percent(before, Duration::ZERO) <= MAX_BUSY_PERCENT {
+            return;
+        }
+    }
+    eprintln!("The machine is not idle; the next sample may be disturbed");
+}
+
 /// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal
 /// (guest time is within user).
 fn machine_ticks(stat: &str) -> (u64, u64) {

@@ -5,9 +5,9 @@ use super::parts::Run;
 use crate::endpoint::Endpoint;
 use crate::pool::Pace;
 use crate::report::Sample;
-use crate::shapes;
 use crate::shapes::deployment::Deployment;
 use crate::small_requests::{self, Requests};
+use crate::{server, shapes};
 use oxkeeper_tls::Context;
 use std::io;
 use std::sync::Arc;
@@ -101,6 +101,8 @@ impl Target {
             {
                 eprintln!("warm-up of {}, {}: {error}", self.name, load.title);
             }
+            // Under load, the JIT compiler gets too little of the machine to finish.
+            server::wait_for_idle_machine();
         }
     }
 }
@@ -117,14 +119,14 @@ pub(super) fn alternate(
         target.warm_up(run, loads, java_warm_up);
     }
 
-    for _ in run.rounds() {
+    let duration = SAMPLE_DURATION / run.divisor.min(2);
+    for _ in 0..run.rounds {
         targets.rotate_left(1);
         for load in loads {
             for target in targets.iter_mut().filter(|target| target.supports(load)) {
-                // No server should wait for the write-back of another one's files.
-                rustix::fs::sync();
-                let sample = target.measure(run, load, SAMPLE_DURATION / run.divisor.min(2));
-                recorder.record(load.title, target.name, sample)?;
+                let name = target.name;
+                let take_sample = || target.measure(run, load, duration);
+                recorder.measure(load.title, name, run.directory, take_sample)?;
             }
         }
     }

@@ -10,13 +10,14 @@ mod parts;
 mod tables;
 
 use crate::command::{self, Options};
+use crate::disk_stalls;
 use crate::metric::Metric;
 use crate::report::{Sample, Samples, replace_section};
 use crate::server::{self, ServerKind};
 use parts::{PARTS, Part, Run};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use std::{fs, io};
 
 const ZOOKEEPER: &str = "ZooKeeper";
@@ -26,7 +27,7 @@ const OTHER_BUILD: &str = "Other build";
 const ECHO: &str = "Echo server";
 
 /// Samples of each load and each failover.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 
 /// The raw samples of the published run, below the workspace.
 const DATA_FILE: &str = "dev/bench/samples.tsv";
@@ -53,6 +54,23 @@ impl Recorder {
     ) -> io::Result<()> {
         self.samples.record(workload, server, sample);
         self.samples.save(&self.path)
+    }
+
+    /// Takes a sample once the machine is idle, and records it with the slowest fsync of a probe
+    /// in `directory`.
+    fn measure(
+        &mut self,
+        workload: &str,
+        server: &str,
+        directory: &Path,
+        take_sample: impl FnOnce() -> io::Result<Sample>,
+    ) -> io::Result<()> {
+        server::wait_for_idle_machine();
+        let (mut sample, slowest_fsync) = disk_stalls::measure(directory, take_sample)?;
+        if let Ok(sample) = &mut sample {
+            sample.push((Metric::SlowestFsyncMs, slowest_fsync.as_secs_f64() * 1e3));
+        }
+        self.record(workload, server, sample)
     }
 }
 
@@ -170,12 +188,12 @@ fn measure(
     let is_quick = options.flag("quick");
     let kind = |name| ServerKind::from_name(name, &command::oxkeeper(options), None, directory);
     servers.push((OXKEEPER, kind("oxkeeper")?));
-    let mut run = Run {
+    let run = Run {
         servers,
         echo: kind("echo")?,
         directory,
         divisor: if is_quick { 50 } else { 1 },
-        repeat_until: started_at,
+        rounds: if is_quick { 1 } else { ROUNDS },
     };
     let conditions =
         conditions(&run).map_err(|error| format!("cannot describe the run: {error}"))?;
@@ -189,9 +207,6 @@ fn measure(
     }
 
     for (part, file, mut recorder) in chosen {
-        if !is_quick {
-            run.repeat_until = started_at + Duration::from_secs(part.cutoff_seconds);
-        }
         if let Err(error) = (part.measure)(&run, &mut recorder) {
             recorder.record(part.name, "all servers", Err(error)).map_err(at(&file))?;
         }

@@ -2,7 +2,7 @@
 //! change with them.
 
 use super::loads::*;
-use super::{ECHO, ROUNDS, Recorder, memory};
+use super::{ECHO, Recorder, memory};
 use crate::elections::{self, Event};
 use crate::endpoint::Certificates;
 use crate::ensemble::Ensemble;
@@ -12,14 +12,11 @@ use crate::shapes::deployment::Deployment;
 use crate::{dataset, restarts, slow_disk};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub(super) struct Part {
     pub name: &'static str,
     pub measure: fn(&Run<'_>, &mut Recorder) -> io::Result<()>,
-    /// From this second of the run, the part repeats no round. That leaves time for one round of
-    /// each later part within 18 minutes.
-    pub cutoff_seconds: u64,
 }
 
 impl Part {
@@ -28,14 +25,13 @@ impl Part {
     }
 }
 
-/// Failover is last, because its rounds are what a slow machine can best do without.
 pub(super) const PARTS: [Part; 6] = [
-    Part { name: "memory", measure: memory::measure, cutoff_seconds: 0 },
-    Part { name: "restart", measure: restart, cutoff_seconds: 0 },
-    Part { name: "ensemble", measure: plaintext, cutoff_seconds: 720 },
-    Part { name: "tls", measure: tls, cutoff_seconds: 920 },
-    Part { name: "fsync", measure: slow_fsync, cutoff_seconds: 1000 },
-    Part { name: "failover", measure: failover, cutoff_seconds: 1020 },
+    Part { name: "memory", measure: memory::measure },
+    Part { name: "restart", measure: restart },
+    Part { name: "ensemble", measure: plaintext },
+    Part { name: "tls", measure: tls },
+    Part { name: "fsync", measure: slow_fsync },
+    Part { name: "failover", measure: failover },
 ];
 
 pub(super) const IDLE: &str = "Idle ensemble";
@@ -52,14 +48,7 @@ pub(super) struct Run<'a> {
     pub directory: &'a Path,
     /// Divides warm-ups and data sizes in a trial run.
     pub divisor: u32,
-    /// After this time, only first rounds begin.
-    pub repeat_until: Instant,
-}
-
-impl Run<'_> {
-    pub(super) fn rounds(&self) -> impl Iterator<Item = usize> {
-        (0..ROUNDS).take_while(|round| *round == 0 || Instant::now() < self.repeat_until)
-    }
+    pub rounds: usize,
 }
 
 fn plaintext(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
@@ -93,7 +82,7 @@ fn idle(run: &Run<'_>, recorder: &mut Recorder, targets: &[Target]) -> io::Resul
     // Lets the servers finish what the loads have caused.
     std::thread::sleep(period);
 
-    for _ in 0..ROUNDS {
+    for _ in 0..run.rounds {
         let before: Vec<_> = targets.iter().map(|target| target.deployment.thread_cpu()).collect();
         std::thread::sleep(period);
         for (target, before) in targets.iter().zip(before) {
@@ -115,7 +104,7 @@ fn tls(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     for target in &mut targets {
         target.tls = Some(certificates.client_context()?);
     }
-    alternate(run, recorder, &mut targets, &[TLS_READS, TLS_WRITES], Duration::from_secs(75))
+    alternate(run, recorder, &mut targets, &[TLS_READS, TLS_WRITES], Duration::from_secs(120))
 }
 
 /// The files are in memory, so that the real disk adds nothing to the model.
@@ -144,28 +133,30 @@ fn start(
 fn restart(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     let log_bytes = 600_000_000 / u64::from(run.divisor);
     let missed_megabytes = 300 / run.divisor as usize;
+    let directory = run.directory;
+
     for (name, kind) in &run.servers {
-        recorder.record(RESTART, name, restarts::after_crash(kind, log_bytes, run.directory))?;
+        let restart = || restarts::after_crash(kind, log_bytes, directory);
+        recorder.measure(RESTART, name, directory, restart)?;
+
         if !kind.is_java() {
-            recorder.record(RELOAD, name, restarts::reload(kind, log_bytes, run.directory))?;
+            let reload = || restarts::reload(kind, log_bytes, directory);
+            recorder.measure(RELOAD, name, directory, reload)?;
         }
-        recorder.record(
-            RECOVERY,
-            name,
-            slow_disk::sample(kind, missed_megabytes, run.directory),
-        )?;
+
+        let recovery = || slow_disk::sample(kind, missed_megabytes, directory);
+        recorder.measure(RECOVERY, name, directory, recovery)?;
     }
     Ok(())
 }
 
 fn failover(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     let warm_up = Duration::from_secs(5) / run.divisor;
-    for _ in run.rounds() {
+    for _ in 0..run.rounds {
         for (title, event) in [(CRASH, Event::Kill), (HANG, Event::Hang)] {
             for (name, kind) in &run.servers {
-                rustix::fs::sync();
-                let sample = elections::sample(kind, event, warm_up, run.directory);
-                recorder.record(title, name, sample)?;
+                let failover = || elections::sample(kind, event, warm_up, run.directory);
+                recorder.measure(title, name, run.directory, failover)?;
             }
         }
     }

@@ -4,9 +4,11 @@
 use super::loads::*;
 use super::memory::{EMPTY, REJOINING, REWRITTEN, SERVING, SMALL_ZNODES};
 use super::parts::{CRASH, HANG, IDLE, RECOVERY, RELOAD, RESTART};
-use super::{ECHO, OXKEEPER, PREVIOUS, ROUNDS, ZOOKEEPER};
+use super::{ECHO, OXKEEPER, ROUNDS, ZOOKEEPER};
 use crate::metric::Metric;
-use crate::report::{Samples, distinct, median, number, table, with_range};
+use crate::report::{
+    Samples, append_range, as_printed, distinct, median, number, significant, table, with_range,
+};
 
 /// The name of a pair of markers, and the text between them.
 type Section = (&'static str, String);
@@ -16,20 +18,32 @@ pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
     [("README.md", readme(samples)), ("docs/performance.md", performance(samples))]
 }
 
+/// The README's rows: their labels, workloads and metrics.
+const HEADLINES: [(&str, &str, Metric); 8] = [
+    ("Longest write when the leader crashes, ms", CRASH, Metric::Milliseconds),
+    ("Longest write when the leader hangs, ms", HANG, Metric::Milliseconds),
+    ("Sessions of 16 disconnected by the crash", CRASH, Metric::Disconnected),
+    ("Writes/s of 200 synchronous clients", SYNC_WRITES.title, Metric::PerSecond),
+    ("Reads/s of 200 synchronous clients", SYNC_READS.title, Metric::PerSecond),
+    ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
+    ("Memory for 1,000,000 znodes, MB", SMALL_ZNODES, Metric::Megabytes),
+    ("CPU time of an idle ensemble, ms/s", IDLE, Metric::ServerCpuMs),
+];
+
 fn readme(samples: &Samples) -> Vec<Section> {
-    let layout = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
-    let small = [READS.title, WRITES.title, SYNC_WRITES.title];
-    let large = [DISCOVERY.title, LARGE_READS.title, MEDIUM_WRITES.title];
-    let tables = [
-        layout.table("Operations/s", Metric::PerSecond, &small),
-        layout.table("CPU per request, µs", Metric::ServerCpuUs, &large),
-    ];
-    vec![("ensemble", tables.join("\n\n"))]
+    let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
+    let single = Layout { rounds: 1, ..repeated };
+
+    let rows = HEADLINES.map(|(label, workload, metric)| {
+        let layout = if metric == Metric::Megabytes { &single } else { &repeated };
+        (label, layout.row(workload, metric))
+    });
+    vec![("ensemble", table("", &repeated.columns(), rows))]
 }
 
 fn performance(samples: &Samples) -> Vec<Section> {
-    let repeated = Layout { samples, servers: &[ZOOKEEPER, PREVIOUS, OXKEEPER], rounds: ROUNDS };
-    let with_echo = Layout { servers: &[ECHO, ZOOKEEPER, PREVIOUS, OXKEEPER], ..repeated };
+    let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
+    let with_echo = Layout { servers: &[ECHO, ZOOKEEPER, OXKEEPER], ..repeated };
     let single = Layout { rounds: 1, ..repeated };
 
     let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
@@ -45,6 +59,7 @@ fn performance(samples: &Samples) -> Vec<Section> {
     let conditions = distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n");
     vec![
         ("conditions", conditions),
+        ("fsyncs", slowest_fsyncs(samples)),
         ("throughput", repeated.table("Operations/s", Metric::PerSecond, &small)),
         ("latency", repeated.table("Median write latency, µs", Metric::P50Us, &one_client)),
         ("tail-latency", repeated.table("99th percentile, µs", Metric::P99Us, &paced)),
@@ -58,6 +73,16 @@ fn performance(samples: &Samples) -> Vec<Section> {
     ]
 }
 
+/// Tells how far the disk has disturbed the published samples.
+fn slowest_fsyncs(samples: &Samples) -> String {
+    let [zookeeper, oxkeeper] = [ZOOKEEPER, OXKEEPER]
+        .map(|server| with_range(&samples.values(server, Metric::SlowestFsyncMs.title()), number));
+    format!(
+        "The slowest fsync per sample took {zookeeper} ms beside ZooKeeper, and {oxkeeper} ms \
+         beside Oxkeeper."
+    )
+}
+
 /// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper.
 struct Layout<'a> {
     samples: &'a Samples,
@@ -68,17 +93,26 @@ struct Layout<'a> {
 
 impl Layout<'_> {
     fn table(&self, heading: &str, metric: Metric, workloads: &[&str]) -> String {
-        let rows = workloads.iter().map(|workload| {
-            let samples = self.samples.of_workload(workload);
-            let values = self.servers.iter().map(|server| samples.values(server, metric.title()));
-            let mut cells: Vec<_> = values.map(|values| self.cell(&values)).collect();
-            cells.push(with_range(&samples.ratios(OXKEEPER, ZOOKEEPER, metric.title()), number));
-            (*workload, cells)
-        });
+        let rows = workloads.iter().map(|workload| (*workload, self.row(workload, metric)));
+        table(heading, &self.columns(), rows)
+    }
 
-        let mut columns = self.servers.to_vec();
-        columns.push("Ratio to ZooKeeper");
-        table(heading, &columns, rows)
+    fn columns(&self) -> Vec<&str> {
+        [self.servers, &["Oxkeeper ÷ ZooKeeper"]].concat()
+    }
+
+    /// The ratio is the quotient of the printed medians, so that a reader can check it. Its range
+    /// comes from the single rounds, which are rounded in the same way.
+    fn row(&self, workload: &str, metric: Metric) -> Vec<String> {
+        let samples = self.samples.of_workload(workload).map_values(as_printed);
+        let values = |server| samples.values(server, metric.title());
+        let mut cells: Vec<_> = self.servers.iter().map(|it| self.cell(&values(it))).collect();
+
+        let printed = |server| as_printed(median(&values(server)));
+        let ratio = printed(OXKEEPER) / printed(ZOOKEEPER);
+        let rounds = samples.ratios(OXKEEPER, ZOOKEEPER, metric.title());
+        cells.push(append_range(ratio, &rounds, significant));
+        cells
     }
 
     fn cell(&self, values: &[f64]) -> String {
@@ -91,12 +125,13 @@ impl Layout<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::page::PREVIOUS;
     use std::{fs, io};
 
     #[test]
     fn saved_samples_render_as_medians_ratios_and_failures() {
         let mut original = Samples::default();
-        for round in [[10.0, 50.0, 100.0], [20.0, 60.0, 60.0], [30.0, 80.0, 120.0]] {
+        for round in [[10.0, 50.0, 100.0], [20.0, 66.0, 60.0], [30.0, 80.0, 120.0]] {
             for (server, rate) in [ZOOKEEPER, PREVIOUS, OXKEEPER].into_iter().zip(round) {
                 original.record(WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
             }
@@ -112,9 +147,19 @@ mod tests {
         assert!(samples.load(file.path()).is_err());
 
         let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
-        assert!(readme.contains("| Pipelined writes | 20 | 100 | 4 (3 to 10) |"), "{readme}");
-        assert!(page.contains("| Pipelined writes | 20 | 60 | 100 | 4 (3 to 10) |"), "{page}");
-        assert!(page.contains("(SIGKILL) | - | - | 7 (n=1) | - |"), "{page}");
+        assert!(page.contains("writes | 20 (n=3) | 100 (n=3) | 5 (3 to 10) |"), "{page}");
+        assert!(page.contains("(SIGKILL) | - | 7 (n=1) | - |"), "{page}");
         assert!(page.contains("on ZooKeeper failed: no leader"), "{page}");
+        assert!(readme.contains("crashes, ms | - | 7 (n=1) | - |"), "{readme}");
+    }
+
+    #[test]
+    fn a_ratio_is_the_quotient_of_the_printed_figures() {
+        let mut samples = Samples::default();
+        samples.record(CRASH, ZOOKEEPER, Ok(vec![(Metric::Milliseconds, 1334.9)]));
+        samples.record(CRASH, OXKEEPER, Ok(vec![(Metric::Milliseconds, 10.06)]));
+
+        let layout = Layout { samples: &samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: 1 };
+        assert_eq!(layout.row(CRASH, Metric::Milliseconds), ["1,330", "10.1", "0.00759"]);
     }
 }

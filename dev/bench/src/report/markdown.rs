@@ -30,15 +30,25 @@ pub fn replace_section(document: &mut String, name: &str, text: &str) {
 
 /// Rounds to three significant digits and at most two decimals. NaN, a missing value, is a dash.
 pub fn number(value: f64) -> String {
-    if !value.is_finite() {
-        return "-".to_owned();
+    significant(as_printed(value))
+}
+
+/// Returns the value that [`number`] prints.
+pub fn as_printed(value: f64) -> f64 {
+    (three_digits(value) * 100.0).round() / 100.0
+}
+
+/// Rounds to three significant digits, however small the value is. NaN is a dash.
+pub fn significant(value: f64) -> String {
+    match three_digits(value) {
+        rounded if !rounded.is_finite() => "-".to_owned(),
+        rounded if rounded >= 1000.0 => grouped(rounded as usize),
+        rounded => rounded.to_string(),
     }
-    let rounded: f64 = format!("{value:.2e}").parse().expect("a formatted number");
-    if rounded >= 1000.0 {
-        grouped(rounded as usize)
-    } else {
-        ((rounded * 100.0).round() / 100.0).to_string()
-    }
+}
+
+fn three_digits(value: f64) -> f64 {
+    format!("{value:.2e}").parse().expect("a formatted number")
 }
 
 /// Writes a number with commas between its thousands.

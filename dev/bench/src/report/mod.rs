@@ -8,5 +8,5 @@ mod markdown;
 mod samples;
 
 pub use expectations::Limit;
-pub use markdown::{distinct, grouped, number, replace_section, table};
-pub use samples::{Sample, Samples, median, with_range};
+pub use markdown::{as_printed, distinct, grouped, number, replace_section, significant, table};
+pub use samples::{Sample, Samples, append_range, median, with_range};

@@ -101,6 +101,15 @@ impl Samples {
         Self { conditions: self.conditions.clone(), records: records.cloned().collect() }
     }
 
+    /// Returns the same measurements with each value converted.
+    pub fn map_values(&self, convert: fn(f64) -> f64) -> Self {
+        let mut samples = self.clone();
+        for (_, value) in samples.records.iter_mut().flat_map(|it| &mut it.result).flatten() {
+            *value = convert(*value);
+        }
+        samples
+    }
+
     fn of_server(&self, server: &str) -> impl Iterator<Item = &Record> {
         self.records.iter().filter(move |record| record.server == server)
     }
@@ -184,10 +193,15 @@ pub fn median(values: &[f64]) -> f64 {
 
 /// Formats the median, followed by the minimum and maximum if they differ.
 pub fn with_range(values: &[f64], format: fn(f64) -> String) -> String {
+    append_range(median(values), values, format)
+}
+
+/// Formats a figure, followed by the minimum and maximum of `values` if they differ.
+pub fn append_range(figure: f64, values: &[f64], format: fn(f64) -> String) -> String {
     let min = values.iter().copied().fold(f64::INFINITY, f64::min);
     let max = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-    let median = format(median(values));
-    if min < max { format!("{median} ({} to {})", format(min), format(max)) } else { median }
+    let figure = format(figure);
+    if min < max { format!("{figure} ({} to {})", format(min), format(max)) } else { figure }
 }
 
 #[cfg(test)]
