@@ -161,10 +161,15 @@ impl Front {
         }
 
         // No transaction has the counter 0. An idle ZooKeeper leader gives such a zxid to clients.
-        if seen > last_zxid && seen.counter() != 0 {
+        if seen > last_zxid
+            && seen.counter() != 0
+            && is_from_client(request)
+            && let Some(suppressed) = self.log_limiters.later_zxid.pass(context.now.mono_ms)
+        {
             warn!(
                 "Client {peer} has seen zxid {seen}, but the ensemble's data ends at {last_zxid}. \
-                 Unless the data was restored on purpose, writes have been lost"
+                 Unless the data was restored, or the client has used a read-only server or \
+                 another ensemble, writes may have been lost{suppressed}"
             );
         }
         true

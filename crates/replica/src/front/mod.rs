@@ -201,6 +201,7 @@ struct LogLimiters {
     identities: LogLimiter,
     ensemble_name: LogLimiter,
     no_quorum_contact: LogLimiter,
+    later_zxid: LogLimiter,
     lease: LogLimiter,
     eviction: LogLimiter,
 }
