@@ -156,7 +156,8 @@ impl Builder {
     }
 
     /// Sets the callback for events of watches and of the session. It runs on the client's thread,
-    /// and must not call blocking methods of the same client. If it panics, the client continues.
+    /// and must not call blocking methods of the same client. If it panics and unwinds, the client
+    /// continues.
     #[must_use]
     pub fn on_event(mut self, mut on_event: impl FnMut(Event) + Send + 'static) -> Self {
         self.on_event = Box::new(move |event| run_callback(|| on_event(event)));

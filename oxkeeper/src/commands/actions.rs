@@ -261,14 +261,16 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
     let purged = java::purge_old_files(&server_directories.log, &server_directories.data, retain)?;
     if purged.failed > 0 {
         return Err(Failure::unexpected(format!(
-            "Cannot delete {} of the old files: check the permissions of their directory",
+            "Cannot delete {} of the old files: check that their directory is writable",
             purged.failed
         )));
     }
 
     // Only in a terminal, because cron sends mail for any output.
     if purged.deleted == 0 && io::stderr().is_terminal() {
-        eprintln!("Nothing was deleted: the newest {retain} snapshots and their logs are kept");
+        eprintln!(
+            "Nothing was deleted: only files older than the newest {retain} valid snapshots are purged"
+        );
     }
     Ok(0)
 }
