@@ -425,7 +425,7 @@ pub fn other_cpu_percent((busy_before, total_before): (u64, u64), accounted: Dur
 
 /// Waits for the write-back of all files, and then for up to 30 s until the processors are idle.
 /// A JIT compiler continues after the load that has started it.
-pub(crate) fn wait_for_idle_machine() {
+pub(crate) fn wait_for_idle_machine() -> io::Result<()> {
     const INTERVAL: Duration = Duration::from_millis(200);
     const MAX_INTERVALS: usize = 150;
     const MAX_BUSY_PERCENT: f64 = 15.0;
@@ -435,10 +435,10 @@ pub(crate) fn wait_for_idle_machine() {
         let before = machine_cpu();
         std::thread::sleep(INTERVAL);
         if other_cpu_percent(before, Duration::ZERO) <= MAX_BUSY_PERCENT {
-            return;
+            return Ok(());
         }
     }
-    eprintln!("The machine is not idle; the next sample may be disturbed");
+    Err(io::Error::other("the machine is not idle"))
 }
 
 /// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal

@@ -101,8 +101,9 @@ impl Target {
             {
                 eprintln!("warm-up of {}, {}: {error}", self.name, load.title);
             }
-            // Under load, the JIT compiler gets too little of the machine to finish.
-            server::wait_for_idle_machine();
+            // Under load, the JIT compiler gets too little of the machine to finish. If the machine
+            // stays busy, the samples fail.
+            drop(server::wait_for_idle_machine());
         }
     }
 }

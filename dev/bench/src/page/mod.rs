@@ -65,7 +65,10 @@ impl Recorder {
         directory: &Path,
         take_sample: impl FnOnce() -> io::Result<Sample>,
     ) -> io::Result<()> {
-        server::wait_for_idle_machine();
+        if let Err(error) = server::wait_for_idle_machine() {
+            return self.record(workload, server, Err(error));
+        }
+
         let (mut sample, slowest_fsync) = disk_stalls::measure(directory, take_sample)?;
         if let Ok(sample) = &mut sample {
             sample.push((Metric::SlowestFsyncMs, slowest_fsync.as_secs_f64() * 1e3));

@@ -19,13 +19,14 @@ pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
 }
 
 /// The README's rows: their labels, workloads and metrics.
-const HEADLINES: [(&str, &str, Metric); 8] = [
+const HEADLINES: [(&str, &str, Metric); 9] = [
     ("Longest write when the leader crashes, ms", CRASH, Metric::Milliseconds),
     ("Longest write when the leader hangs, ms", HANG, Metric::Milliseconds),
     ("Sessions of 16 disconnected by the crash", CRASH, Metric::Disconnected),
     ("Writes/s of 200 synchronous clients", SYNC_WRITES.title, Metric::PerSecond),
     ("Reads/s of 200 synchronous clients", SYNC_READS.title, Metric::PerSecond),
     ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
+    ("CPU time per write of 50 kB, µs", MEDIUM_WRITES.title, Metric::ServerCpuUs),
     ("Memory for 1,000,000 znodes, MB", SMALL_ZNODES, Metric::Megabytes),
     ("CPU time of an idle ensemble, ms/s", IDLE, Metric::ServerCpuMs),
 ];
