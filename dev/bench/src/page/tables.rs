@@ -22,7 +22,7 @@ pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
 const HEADLINES: [(&str, &str, Metric); 9] = [
     ("Longest write when the leader crashes, ms", CRASH, Metric::Milliseconds),
     ("Longest write when the leader hangs, ms", HANG, Metric::Milliseconds),
-    ("Sessions of 16 disconnected by the crash", CRASH, Metric::Disconnected),
+    ("Followers' sessions disconnected by the crash, of 16", CRASH, Metric::Disconnected),
     ("Writes/s of 200 synchronous clients", SYNC_WRITES.title, Metric::PerSecond),
     ("Reads/s of 200 synchronous clients", SYNC_READS.title, Metric::PerSecond),
     ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
