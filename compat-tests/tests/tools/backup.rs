@@ -17,6 +17,7 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::launcher::{Process, log_tail};
 
 /// Returns the commands of a section in order.
 fn commands(section: &str) -> Vec<String> {
@@ -145,6 +146,57 @@ fn root_restores_for_the_directory_owner_and_changes_nothing_through_symlinks() 
     let output = oxkeeper("oxkeeper backup --from server/data --to data/link --once");
     assert!(output.contains("was not restricted"), "{output}");
     assert_eq!(stat("backup/version-2").mode() & 0o777, 0o755);
+}
+
+#[test]
+fn backup_reports_an_old_file_that_it_cannot_delete_and_keeps_copying() {
+    const OLD_FILE: &str = "backup/version-2/snapshot.0";
+    const BACKUP: &str = "backup --from server/data --to backup --retain 3";
+    let directory = TemporaryDirectory::new();
+    let at = |name: &str| directory.path.join(name);
+    let options = Options::test_defaults().line("snapCount", "10");
+    let mut server = Server::start_in(Subject::Oxkeeper, &options, &at("server"));
+    let once = format!("oxkeeper {BACKUP} --once");
+    run_command(&once, &server.configuration(), &at("backup"), 0);
+
+    // A mount point cannot be deleted, while its directory stays writable.
+    let obstructed_backup = |flags: &str| {
+        let script = format!(r#"mount --bind {OLD_FILE} {OLD_FILE}; exec "$0" {BACKUP} {flags}"#);
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-ec", &script]).arg(oxkeeper_binary());
+        command.current_dir(&directory.path);
+        command
+    };
+    let message = format!("Cannot delete 1 of the old files: {OLD_FILE}: ");
+
+    let log = at("backup.log");
+    let continuous = Process::spawn(&mut obstructed_backup("--interval 20"), &log).unwrap();
+    let mut client = Client::connect(server.address());
+    let mut number = 0;
+    let mut create_znode = || {
+        number += 1;
+        client.call_ok(&request::create(&format!("/node{number}"), ""));
+        client.last_zxid
+    };
+    oxkeeper_testkit::wait_until("the warning", || {
+        create_znode();
+        log_tail(&log).contains(&message)
+    });
+    let copied = format!("through zxid {:#x}:", create_znode());
+    oxkeeper_testkit::wait_until("a later write", || log_tail(&log).contains(&copied));
+    drop(continuous);
+    server.terminate();
+
+    // The second run has no new snapshot to copy.
+    for _ in 0..2 {
+        let outcome = run(obstructed_backup("--once"), &directory.path, "");
+        assert_eq!(outcome.code, Some(1), "{outcome:?}");
+        assert!(outcome.errors.contains(&message), "{outcome:?}");
+        assert!(outcome.output.contains("through zxid"), "{outcome:?}");
+    }
+
+    run_command(&once, &server.configuration(), &at("backup"), 0);
+    assert!(!at(OLD_FILE).exists());
 }
 
 /// Sends half of an upload and then stops.

@@ -22,7 +22,7 @@ mod source;
 mod tail;
 
 use crate::access::{CopyDisk, Owner, Readers};
-use crate::purge::purge;
+use crate::purge::{Purged, purge};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use copied_log::CopiedLog;
 use logs::CorruptLog;
@@ -179,15 +179,16 @@ impl Backup {
     /// ones need.
     ///
     /// # Errors
-    /// The target cannot be read.
-    pub fn retain(&mut self, retain: usize, calendar: &dyn Calendar) -> Result<(), Failure> {
-        purge(&self.target, &self.target, retain, calendar, &mut io::sink(), &mut io::sink())?;
-        let disk = &self.disk;
+    /// The target cannot be read. Files that cannot be deleted are reported in [`Purged`].
+    pub fn retain(&mut self, retain: usize, calendar: &dyn Calendar) -> Result<Purged, Failure> {
         let target = &self.target;
+        let purged = purge(target, target, retain, calendar, &mut io::sink(), &mut io::sink())?;
+
+        let disk = &self.disk;
         let exists = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
         self.logs.retain(|zxid, _| exists(&names::log_name(*zxid)));
         self.snapshots.retain(|name, _| exists(name));
-        Ok(())
+        Ok(purged)
     }
 
     /// Returns whether the source's snapshot directory or the last copied log is gone. A running

@@ -4,20 +4,35 @@
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::{DiskRef, RealDisk, names, snapshot};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// The smallest number of snapshots to keep.
 pub const MIN_RETAINED: i32 = 3;
 
-/// The numbers of files that a purge has deleted, and has failed to delete.
-#[derive(Clone, Copy, Debug, Default)]
+/// What a purge has deleted, and has failed to delete.
+#[derive(Debug, Default)]
 pub struct Purged {
-    /// Files that were deleted.
+    /// The number of deleted files.
     pub deleted: usize,
-    /// Obsolete files that could not be deleted.
-    pub failed: usize,
+    /// The obsolete files that remain, each with the reason.
+    failed: Vec<(PathBuf, io::Error)>,
+}
+
+impl Purged {
+    /// Checks that every obsolete file was deleted.
+    ///
+    /// # Errors
+    /// A file remains. The message names the first one.
+    pub fn check_complete(&self) -> Result<(), Failure> {
+        let Some((path, error)) = self.failed.first() else { return Ok(()) };
+        Err(Failure::unexpected(format!(
+            "Cannot delete {} of the old files: {}: {error}",
+            self.failed.len(),
+            path.display()
+        )))
+    }
 }
 
 /// Deletes all but the newest `retain` healthy snapshots, and the logs that only older ones need.
@@ -91,9 +106,9 @@ pub fn purge(
             Ok(()) => purged.deleted += 1,
             // The server's own purge may run at the same time.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(_) => {
-                purged.failed += 1;
+            Err(error) => {
                 writeln!(err, "Failed to remove {}", path.display())?;
+                purged.failed.push((path, error));
             }
         }
     }

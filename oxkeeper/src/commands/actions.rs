@@ -259,12 +259,7 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
 
     let retain = *matches.get_one::<i32>("count").expect("it has a default");
     let purged = java::purge_old_files(&server_directories.log, &server_directories.data, retain)?;
-    if purged.failed > 0 {
-        return Err(Failure::unexpected(format!(
-            "Cannot delete {} of the old files: check that their directory is writable",
-            purged.failed
-        )));
-    }
+    purged.check_complete()?;
 
     // Only in a terminal, because cron sends mail for any output.
     if purged.deleted == 0 && io::stderr().is_terminal() {

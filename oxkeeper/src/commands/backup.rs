@@ -65,17 +65,25 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
                 eprintln!("{note}");
             }
         }
-        if let Some(retain) = retain
-            && !pass.snapshots.is_empty()
-        {
-            backup_directory.retain(retain, &LocalZone::new())?;
-        }
+
+        // `--once` purges even without a new snapshot, because the previous run may have failed to.
+        let purge_result = match retain {
+            Some(retain) if is_once || !pass.snapshots.is_empty() => {
+                backup_directory.retain(retain, &LocalZone::new())?.check_complete()
+            }
+            _ => Ok(()),
+        };
 
         if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
             print_pass(&pass)?;
         }
         if is_once {
-            return Ok(0);
+            return purge_result.map(|()| 0);
+        }
+
+        // Leftover files only cost space, whereas exiting would leave new writes without a backup.
+        if let Err(failure) = purge_result {
+            eprintln!("{failure}");
         }
         std::thread::sleep(interval);
     }
