@@ -185,18 +185,48 @@ fn backup_reports_an_old_file_that_it_cannot_delete_and_keeps_copying() {
     let copied = format!("through zxid {:#x}:", create_znode());
     oxkeeper_testkit::wait_until("a later write", || log_tail(&log).contains(&copied));
     drop(continuous);
+
+    // Only a run that copies a snapshot purges.
+    let files = at("server/data/version-2");
+    let snapshot_count = || {
+        let names = fs::read_dir(&files).unwrap().flatten().map(|entry| entry.file_name());
+        names.filter(|name| name.to_string_lossy().starts_with("snapshot.")).count()
+    };
+    let earlier_count = snapshot_count();
+    oxkeeper_testkit::wait_until("a new snapshot", || {
+        create_znode();
+        snapshot_count() > earlier_count
+    });
     server.terminate();
 
-    // The second run has no new snapshot to copy.
-    for _ in 0..2 {
-        let outcome = run(obstructed_backup("--once"), &directory.path, "");
-        assert_eq!(outcome.code, Some(1), "{outcome:?}");
-        assert!(outcome.errors.contains(&message), "{outcome:?}");
-        assert!(outcome.output.contains("through zxid"), "{outcome:?}");
+    let outcome = run(obstructed_backup("--once"), &directory.path, "");
+    assert_eq!(outcome.code, Some(1), "{outcome:?}");
+    assert!(outcome.errors.contains(&message), "{outcome:?}");
+    assert!(outcome.output.contains("through zxid"), "{outcome:?}");
+}
+
+#[test]
+fn backup_with_a_wrong_directory_fails_and_loses_nothing() {
+    let directory = TemporaryDirectory::new();
+    let at = |name: &str| directory.path.join(name);
+    let mut server = Server::start_in(Subject::Java39, &Options::test_defaults(), &at("server"));
+    fs::create_dir_all(at("empty/version-2")).unwrap();
+
+    for (name, from, to, code, message) in [
+        ("a", "server/data", "backup", 0, ""),
+        ("b", "backup", "server/data", 1, "is in use by another backup or server"),
+        ("c", "empty", "backup", 1, "Nothing was backed up"),
+    ] {
+        write(&server, name, 2);
+        let mut backup = Command::new(oxkeeper_binary());
+        backup.args(["backup", "--once", "--from", from, "--to", to]);
+        let outcome = run(backup, &directory.path, "");
+        assert!(outcome.code == Some(code) && outcome.errors.contains(message), "{outcome:?}");
     }
 
-    run_command(&once, &server.configuration(), &at("backup"), 0);
-    assert!(!at(OLD_FILE).exists());
+    server.terminate();
+    server.restart();
+    assert_eq!(count(&server, &["a", "b", "c"]), [2, 2, 2]);
 }
 
 /// Sends half of an upload and then stops.

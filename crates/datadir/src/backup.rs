@@ -28,6 +28,7 @@ use copied_log::CopiedLog;
 use logs::CorruptLog;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{Disk as _, FileRef, OpenMode};
+use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_log};
 use snapshots::CopiedSnapshot;
 use source::{check_log_directory, has_no_logs, snapshots_without_logs};
@@ -97,12 +98,15 @@ impl Backup {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
 
-        let Some(lock) = copies.lock(&target.join(names::LOCK)).map_err(create_error)? else {
-            return Err(Failure::unexpected(format!(
-                "{} is in use by another backup or server",
-                target.display()
-            )));
+        // ZooKeeper takes no lock. If source and target were swapped, its open log would be moved
+        // aside as an abandoned history.
+        let in_use = || {
+            let target = target.display();
+            Failure::unexpected(format!("{target} is in use by another backup or server"))
         };
+        check_no_log_writer(&Directories::single(&backup)).map_err(|_| in_use())?;
+        let lock = copies.lock(&target.join(names::LOCK)).map_err(create_error)?;
+        let lock = lock.ok_or_else(in_use)?;
 
         earlier::finish(&backup)?;
         for entry in disk.list(&target).map_err(create_error)? {

@@ -77,8 +77,8 @@ pub fn purge(
     }
     let Some(oldest_kept) = oldest_kept else { return Ok(Purged::default()) };
 
-    // Snapshots go first, so that none is ever left without the log after it. (Java deletes logs
-    // first.)
+    // Snapshots go first, so that an interrupted purge leaves none without the log after it. (Java
+    // deletes logs first.)
     let mut obsolete: Vec<PathBuf> = found
         .iter()
         .filter(|(zxid, _)| *zxid < oldest_kept)

@@ -66,9 +66,9 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
             }
         }
 
-        // `--once` purges even without a new snapshot, because the previous run may have failed to.
+        // Only a new snapshot replaces old files, so a run that copies nothing deletes nothing.
         let purge_result = match retain {
-            Some(retain) if is_once || !pass.snapshots.is_empty() => {
+            Some(retain) if !pass.snapshots.is_empty() => {
                 backup_directory.retain(retain, &LocalZone::new())?.check_complete()
             }
             _ => Ok(()),

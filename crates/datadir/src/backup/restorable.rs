@@ -13,7 +13,8 @@ impl Backup {
     /// operator.
     ///
     /// # Errors
-    /// A restore would fail, or lack transactions that the server is known to have had.
+    /// A restore would fail, or lack transactions that the server is known to have had. Or the
+    /// source is empty.
     pub fn verify(
         &self,
         calendar: &dyn Calendar,
@@ -24,9 +25,26 @@ impl Backup {
             Ok(false) => self.try_restore(calendar, progress),
             Err(failure) => Err(failure),
         };
-        verified.map_err(|failure| {
+        let notes = verified.map_err(|failure| {
             Failure::unexpected(format!("The backup cannot restore the newest state: {failure}"))
-        })
+        })?;
+
+        self.check_source_has_data()?;
+        Ok(notes)
+    }
+
+    /// Refuses a wiped or unused source, for which earlier copies would pass as the newest state.
+    fn check_source_has_data(&self) -> Result<(), Failure> {
+        let snapshots = self.list(&self.source.snapshots(), names::is_standard_snapshot_name)?;
+        let logs = self.list(&self.source.logs(), names::is_standard_log_name)?;
+        if snapshots.is_empty() && logs.is_empty() {
+            return Err(Failure::unexpected(format!(
+                "Nothing was backed up: {} has no snapshot or transaction log. Check that it is \
+                 the server's dataDir, or back up another member",
+                self.source.data.display()
+            )));
+        }
+        Ok(())
     }
 
     /// Verifies the newest snapshot and its logs without loading the tree, since a backup often
