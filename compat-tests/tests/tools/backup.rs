@@ -216,6 +216,7 @@ fn backup_with_a_wrong_directory_fails_and_loses_nothing() {
         ("a", "server/data", "backup", 0, ""),
         ("b", "backup", "server/data", 1, "is in use by another backup or server"),
         ("c", "empty", "backup", 1, "Nothing was backed up"),
+        ("d", "empty", "new-backup", 1, "Nothing was backed up"),
     ] {
         write(&server, name, 2);
         let mut backup = Command::new(oxkeeper_binary());

@@ -101,8 +101,11 @@ impl Backup {
         // ZooKeeper takes no lock. If source and target were swapped, its open log would be moved
         // aside as an abandoned history.
         let in_use = || {
-            let target = target.display();
-            Failure::unexpected(format!("{target} is in use by another backup or server"))
+            Failure::unexpected(format!(
+                "{} is in use by another backup or server. Check that --to names the backup, \
+                 not a server's directory",
+                target.display()
+            ))
         };
         check_no_log_writer(&Directories::single(&backup)).map_err(|_| in_use())?;
         let lock = copies.lock(&target.join(names::LOCK)).map_err(create_error)?;

@@ -20,17 +20,16 @@ impl Backup {
         calendar: &dyn Calendar,
         progress: OnProgress<'_>,
     ) -> Result<Vec<String>, Failure> {
+        self.check_source_has_data()?;
+
         let verified = match self.verify_newest_files(progress) {
             Ok(true) => Ok(Vec::new()),
             Ok(false) => self.try_restore(calendar, progress),
             Err(failure) => Err(failure),
         };
-        let notes = verified.map_err(|failure| {
+        verified.map_err(|failure| {
             Failure::unexpected(format!("The backup cannot restore the newest state: {failure}"))
-        })?;
-
-        self.check_source_has_data()?;
-        Ok(notes)
+        })
     }
 
     /// Refuses a wiped or unused source, for which earlier copies would pass as the newest state.
