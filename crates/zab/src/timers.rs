@@ -42,6 +42,11 @@ pub(crate) const IDLE_PROBE_INTERVAL_MS: u64 = 2000;
 /// probes, so the measurement survives a lost probe, but that of a stopped voter is soon forgotten.
 pub(crate) const ROUND_TRIP_TTL_MS: u64 = 3 * IDLE_PROBE_INTERVAL_MS;
 
+/// The lower limit of the round trip measured to a voter. On a LAN the measurement is usually 0 ms,
+/// but an answer also waits for threads to wake up on both servers. Without this limit, a server
+/// would disconnect its clients a moment before its last notification is answered.
+pub(crate) const MIN_ROUND_TRIP_MS: u64 = 10;
+
 /// The upper limit of a measured round trip. Some timeouts are extended by the round trip to the
 /// voters. A paused voter answers late, and would otherwise extend them by its whole pause.
 pub(crate) const MAX_ROUND_TRIP_MS: u64 = 500;

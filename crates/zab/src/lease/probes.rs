@@ -7,7 +7,9 @@
 //! A *probe* is a heartbeat on an election connection that the receiver answers whatever its role.
 
 use crate::config::quorum::Sid;
-use crate::timers::{IDLE_PROBE_INTERVAL_MS, MAX_ROUND_TRIP_MS, ROUND_TRIP_TTL_MS};
+use crate::timers::{
+    IDLE_PROBE_INTERVAL_MS, MAX_ROUND_TRIP_MS, MIN_ROUND_TRIP_MS, ROUND_TRIP_TTL_MS,
+};
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
@@ -44,14 +46,15 @@ impl VoterProbes {
         self.samples.get(&voter).is_some_and(|sample| sample.sent_ms >= since_ms)
     }
 
-    /// Returns the round trip to the most distant voter that has answered recently.
+    /// Returns the round trip to the most distant voter that has answered recently, or 0 if none
+    /// has.
     pub(crate) fn max_round_trip_ms(&self, now_ms: u64) -> u64 {
         self.samples
             .values()
             .filter(|sample| now_ms < sample.answered_ms + ROUND_TRIP_TTL_MS)
-            .map(|sample| (sample.answered_ms - sample.sent_ms).min(MAX_ROUND_TRIP_MS))
+            .map(|sample| sample.answered_ms - sample.sent_ms)
             .max()
-            .unwrap_or(0)
+            .map_or(0, |longest_ms| longest_ms.clamp(MIN_ROUND_TRIP_MS, MAX_ROUND_TRIP_MS))
     }
 }
 

@@ -114,6 +114,16 @@ fn clients_wait_only_while_an_election_can_succeed() {
 }
 
 #[test]
+fn voters_on_a_lan_get_time_to_answer_after_the_grace_period() {
+    assert_table(&[
+        (1000, &[Reset, VoterFollows(0)], KeptUntilFailover),
+        (1029, &[Reset, VoterFollows(0)], KeptUntilFailover),
+        (1030, &[Reset, VoterFollows(0)], Disconnected),
+        (1000, &[ResetWithoutLease, VoterFollows(0)], Disconnected),
+    ]);
+}
+
+#[test]
 fn a_silent_outage_keeps_clients_while_they_can_fail_over() {
     assert_table(&[
         (999, &[Silence], Kept),
