@@ -7,11 +7,6 @@ runs:
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
-    # The collectors' tests need a newer Go than Debian's.
-    - uses: actions/setup-go@v6
-      with:
-        go-version: "1.26"
-        cache: false
     - shell: bash
       run: |
         git config --global --add safe.directory '*'

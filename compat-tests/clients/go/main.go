@@ -217,10 +217,10 @@ func plain(conn *zk.Conn) {
 	var all sync.WaitGroup
 	var wrong sync.Map
 	for i := 0; i < 200; i++ {
+		path := fmt.Sprintf("/n%03d", i)
 		all.Add(1)
 		go func() {
 			defer all.Done()
-			path := fmt.Sprintf("/n%03d", i)
 			_, err := conn.Create(path, []byte(path), 0, open)
 			data, _, err2 := conn.Get(path)
 			if err != nil || err2 != nil || string(data) != path || conn.Delete(path, 0) != nil {

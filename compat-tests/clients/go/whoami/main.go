@@ -42,7 +42,7 @@ func main() {
 		isResumed = conn.ConnectionState().DidResume
 		return conn, nil
 	}
-	for range 2 {
+	for attempt := 0; attempt < 2; attempt++ {
 		conn, _, err := zk.Connect([]string{os.Args[1]}, 30*time.Second, zk.WithDialer(dial), zk.WithLogger(log.Default()))
 		if err != nil {
 			log.Fatal(err)
