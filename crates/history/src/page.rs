@@ -99,7 +99,7 @@ impl History<'_> {
         let until = Some(Bound::Zxid(until));
 
         let mut newest = Newest { entries: VecDeque::new(), bytes: 0, dropped: None };
-        self.search(&Query { since, until, ..query.clone() }, |entry| {
+        self.search(&Query { since, until, ..query.clone() }, &mut |entry| {
             let is_wanted = match &entry {
                 Entry::Event(event) => {
                     query.covers(TxnPosition { zxid: event.zxid, time_ms: event.time_ms })

@@ -33,10 +33,10 @@ pub struct SearchSummary {
 }
 
 /// The state of one call of [`History::search`].
-struct Search<'a, V> {
+struct Search<'a> {
     history: &'a History<'a>,
     query: &'a Query,
-    visit: V,
+    visit: &'a mut dyn FnMut(Entry) -> ControlFlow<()>,
     /// What `visit` has last returned.
     flow: ControlFlow<()>,
     subtree: Subtree<'a>,
@@ -54,12 +54,15 @@ struct Search<'a, V> {
 impl History<'_> {
     /// Passes what a query finds to `visit`, oldest first, until that breaks.
     ///
+    /// A generic `visit` would compile the whole search in the caller's crate, which the `release`
+    /// profile may leave unoptimised.
+    ///
     /// # Errors
     /// A log cannot be read, or the budget is spent. Corruption is no error, but a gap.
     pub fn search(
         &self,
         query: &Query,
-        visit: impl FnMut(Entry) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(Entry) -> ControlFlow<()>,
     ) -> Result<SearchSummary, Error> {
         // Start with the log that contains `since`. A time can be in any log, because clocks step
         // back.
@@ -106,7 +109,7 @@ impl History<'_> {
     }
 }
 
-impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
+impl Search<'_> {
     #[inline]
     fn record(&mut self, at: TxnPosition, payload: &[u8]) -> Flow {
         if matches!(self.query.until, Some(Bound::Zxid(until)) if at.zxid > until) {

@@ -156,7 +156,7 @@ impl Search<'_> {
         let mut newest = None;
         let mut corruption = None;
         let mut printed = Ok(());
-        let searched = self.history.search(query, |entry| {
+        let searched = self.history.search(query, &mut |entry| {
             match &entry {
                 Entry::Event(event) => {
                     events += 1;

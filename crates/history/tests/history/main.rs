@@ -19,11 +19,11 @@ fn query(scope: Scope, detail: Detail) -> Query {
 
 fn search(history: &History<'_>, query: &Query) -> Vec<Entry> {
     let mut entries = Vec::new();
-    let collect = |entry| {
+    let mut collect = |entry| {
         entries.push(entry);
         ControlFlow::Continue(())
     };
-    history.search(query, collect).unwrap();
+    history.search(query, &mut collect).unwrap();
     entries
 }
 

@@ -142,7 +142,7 @@ impl Search {
                 with_clients: false,
             };
             let mut found = VisibilityBarrier::default();
-            let searched = history.search(&query, |entry| {
+            let searched = history.search(&query, &mut |entry| {
                 found = found.merge(barrier_of(&entry, &self.cache_key.path, last, permits));
                 ControlFlow::Continue(())
             })?;
