@@ -18,6 +18,7 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 
 use crate::c_library::{Implementation, Program, Threading, command_with_library, compile};
 use crate::subject::{target_directory, workspace};
+use crate::tools::jdk_command;
 
 /// A client program in a process of its own.
 pub struct BackgroundClient {
@@ -275,7 +276,7 @@ fn java(jars: &str, source: &str) -> Command {
     let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
     if !compiled.contains(&classes.join(source)) {
         fs::create_dir_all(&classes).expect("directory of classes");
-        let mut compile = Command::new("javac");
+        let mut compile = jdk_command("javac");
         compile
             .args(["-J-XX:+UseSerialGC", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn"])
             .arg("-d")
@@ -286,7 +287,7 @@ fn java(jars: &str, source: &str) -> Command {
         assert!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
         compiled.insert(classes.join(source));
     }
-    let mut command = Command::new("java");
+    let mut command = jdk_command("java");
     command.args([
         "-Xms32m",
         "-Xmx128m",

@@ -4,13 +4,13 @@
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 
 use crate::client_security::with_tls;
 use crate::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, jars, target_directory,
 };
+use crate::tools::jdk_command;
 
 const RECORD: &str = "-XX:DumpLoadedClassList=";
 
@@ -62,7 +62,7 @@ fn make(subject: Subject, archive: &Path) {
     let unfinished = archive.with_extension(std::process::id().to_string());
     fs::create_dir_all(archive.parent().expect("a directory")).expect("the archive's directory");
     let log = directory.path.join("log");
-    let status = Command::new("java")
+    let status = jdk_command("java")
         .args(["-Xshare:dump", "-XX:+UseSerialGC", "-cp", &jars(subject)])
         .arg(format!("-XX:SharedClassListFile={}", list.display()))
         .arg(format!("-XX:SharedArchiveFile={}", unfinished.display()))

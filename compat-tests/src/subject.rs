@@ -15,6 +15,7 @@ use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{self, Process, Signal};
 pub use oxkeeper_testkit::launcher::{applied_zxid, four_letter, serves};
 
+use crate::tools::LOCALE;
 use crate::waking_main;
 
 /// Which server to run.
@@ -350,6 +351,7 @@ impl Server {
         let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| "8".to_owned());
         command
             .env("OXKEEPER_REACTORS", reactors)
+            .envs([LOCALE])
             .current_dir(&self.directory)
             .stdin(Stdio::null())
             .envs(self.options.environment.iter().cloned());

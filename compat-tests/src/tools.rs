@@ -18,10 +18,21 @@ pub struct Outcome {
     pub errors: String,
 }
 
+/// The locale of the programs that tests compare. Without one, a JVM encodes file names in ASCII,
+/// and before Java 18 also passwords and its output.
+pub const LOCALE: (&str, &str) = ("LC_ALL", "C.UTF-8");
+
+/// Returns a program of the JDK, such as `java` or `javac`, in the tests' [`LOCALE`].
+pub fn jdk_command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.envs([LOCALE]);
+    command
+}
+
 /// Returns a JVM that is tuned for a short life, and for the classes of this release. The caller
 /// adds the class path, which should begin with [`class_path`].
 pub fn short_lived_java(subject: Subject) -> Command {
-    let mut command = Command::new("java");
+    let mut command = jdk_command("java");
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]);
     command.arg(shared_classes::option(subject));
     command
@@ -64,7 +75,7 @@ pub fn run_oxkeeper(arguments: &[&str], directory: &Path) -> Outcome {
 
 /// Runs a command with the given input, in UTF-8 and a time zone with daylight saving time.
 pub fn run(mut command: Command, directory: &Path, input: &str) -> Outcome {
-    command.current_dir(directory).env("LC_ALL", "C.UTF-8").env("TZ", "Europe/Berlin");
+    command.current_dir(directory).envs([LOCALE]).env("TZ", "Europe/Berlin");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let program = command.get_program().to_string_lossy().into_owned();
     let mut child = command.spawn().unwrap_or_else(|error| panic!("{program}: {error}"));

@@ -3,10 +3,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 
 use crate::subject::{Subject, jars, target_directory, workspace};
+use crate::tools::jdk_command;
 
 pub(crate) const CLASS: &str = "WakingMain";
 
@@ -21,7 +21,7 @@ pub(crate) fn directory() -> &'static Path {
         if modified(&directory.join(&class)) < modified(&source) {
             // Another test program may be starting a server, which must not read half a class.
             let unfinished = directory.join(std::process::id().to_string());
-            let mut compile = Command::new("javac");
+            let mut compile = jdk_command("javac");
             // Debian's jar contains a source file, which javac would compile too.
             compile.args(["-nowarn", "-implicit:none", "-cp", &jars(Subject::Java38)]);
             compile.arg("-d").arg(&unfinished);

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, read_tree, server_under_test};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, free_port, target_directory};
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::tools::{jdk_command, run};
 use oxkeeper_testkit::ChildGuard;
 
 /// Short, so that a dead broker is detected soon.
@@ -40,7 +40,7 @@ fn java(directory: &Path, heap: &str, class: &str) -> Command {
         "{} is missing: cargo xtask real kafka",
         jars.display()
     );
-    let mut command = Command::new("java");
+    let mut command = jdk_command("java");
     command.args([heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
     command.arg(format!(
         "-Dlog4j.configuration=file:{}",

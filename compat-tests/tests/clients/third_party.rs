@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, class_path, retry_java_startup_race, target_directory,
 };
+use oxkeeper_compat_tests::tools::{LOCALE, jdk_command};
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
 /// Time limit of a client program.
@@ -92,6 +93,7 @@ fn output_directory() -> PathBuf {
 fn run_client(mut command: Command, server: &mut Server, name: &str) -> String {
     let log = output_directory().join(format!("{name}.{:?}.client.log", server.subject));
     command
+        .envs([LOCALE])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(File::create(&log).expect("client log"));
@@ -218,14 +220,14 @@ fn compare_java_program(name: &str, source: &str) {
 fn compare_java_program_with(name: &str, source: &str, jars: &str) {
     let classes = TemporaryDirectory::new();
     let class_path = format!("{}:{jars}", classes.path.display());
-    let mut compile = Command::new("javac");
+    let mut compile = jdk_command("javac");
     compile.args(JVM_FLAGS.map(|flag| format!("-J{flag}")));
     compile.args(["-nowarn", "-proc:none", "-cp", &class_path, "-d"]).arg(&classes.path);
     compile.arg(sources().join(source).join("src/Observe.java"));
     build(compile);
     let logback = sources().join("java/logback.xml");
     compare_program(name, || {
-        let mut command = Command::new("java");
+        let mut command = jdk_command("java");
         command.args(JVM_FLAGS).arg(format!("-Dlogback.configurationFile={}", logback.display()));
         command.args(["-cp", &class_path, "Observe"]);
         command
@@ -339,7 +341,7 @@ fn run_cli_script(
     name: &str,
     paced: bool,
 ) -> Vec<String> {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
+    command.envs([LOCALE]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
     let mut child = ChildGuard::spawn(&mut command);
     let mut input = child.stdin.take().expect("input of a client");
     let output = child.stdout.take().expect("output of a client");

@@ -11,6 +11,7 @@ use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, four_letter, free_port, target_directory, workspace,
 };
+use oxkeeper_compat_tests::tools::jdk_command;
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use std::collections::{BTreeMap, BTreeSet};
@@ -206,7 +207,7 @@ fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
 
 /// Returns the command that runs a Java program from its source.
 fn java_source(file: &str) -> Command {
-    let mut command = Command::new("java");
+    let mut command = jdk_command("java");
     command.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
     command.arg(workspace().join(file)).stdin(Stdio::piped()).stdout(Stdio::piped());
     command

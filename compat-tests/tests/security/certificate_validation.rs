@@ -18,6 +18,7 @@ use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_binary, workspace,
 };
+use oxkeeper_compat_tests::tools::jdk_command;
 use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
 use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
 
@@ -48,7 +49,7 @@ struct Java {
 
 impl Java {
     fn start() -> Self {
-        let mut command = Command::new("java");
+        let mut command = jdk_command("java");
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]);
         command.arg(class_path(Subject::Java39));
         command

@@ -2,6 +2,7 @@
 
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::tools::jdk_command;
 use oxkeeper_driver::client::State;
 use oxkeeper_driver::{Builder, Properties, Security};
 use oxkeeper_kerberos::{Initiator, Kerberos};
@@ -37,7 +38,7 @@ fn start_java(kdc: &Kdc, listener: &TcpListener) -> Child {
          }};\n"
     );
     fs::write(kdc.file("jaas.conf"), sections).unwrap();
-    Command::new("java")
+    jdk_command("java")
         .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
         .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
         .arg(format!("-Djava.security.auth.login.config={}", kdc.file("jaas.conf").display()))

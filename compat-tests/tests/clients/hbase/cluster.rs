@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::subject::{
     TemporaryDirectory, copy_directory, target_directory, workspace,
 };
+use oxkeeper_compat_tests::tools::jdk_command;
 use oxkeeper_testkit::ChildGuard;
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
@@ -112,7 +113,7 @@ impl Cluster {
             .append(true)
             .open(self.path("log").join(format!("{process}.log")))
             .expect("a log");
-        let mut command = Command::new("java");
+        let mut command = jdk_command("java");
         command.args([
             "-Xmx640m",
             "-Xms32m",
@@ -181,7 +182,7 @@ impl Cluster {
         mut execute: impl FnMut(&mut Cluster, &str),
     ) {
         let sources = workspace().join("compat-tests/clients/hbase/src");
-        let mut compile = Command::new("javac");
+        let mut compile = jdk_command("javac");
         compile
             .args(["-nowarn", "-d"])
             .arg(self.path("classes"))

@@ -1,13 +1,14 @@
 //! One JVM that answers for all tests of file formats: `Readers.java`.
 
 use oxkeeper_compat_tests::subject::{Subject, class_path};
+use oxkeeper_compat_tests::tools::jdk_command;
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{LazyLock, Mutex};
 
 /// It ends with its input, which is when this process ends.
 static JAVA: LazyLock<Mutex<Child>> = LazyLock::new(|| {
-    let mut command = Command::new("java");
+    let mut command = jdk_command("java");
     command
         .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dknown=yes", "-Dempty="])
         .arg("--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED")

@@ -10,6 +10,7 @@ use oxkeeper_compat_tests::c_library::{
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, target_directory, workspace};
+use oxkeeper_compat_tests::tools::jdk_command;
 
 use super::BOTH;
 use oxkeeper_compat_tests::client_security::{SecureServer, key_store_path, output};
@@ -43,7 +44,7 @@ fn ids(command: &mut Command) -> Vec<String> {
 fn compile(files: &TemporaryDirectory) -> Vec<String> {
     let one = |(source, jars): (&str, &str)| {
         let (classes, libraries) = (files.path.join(jars), prepared(&format!("clients/{jars}")));
-        let mut compile = Command::new("javac");
+        let mut compile = jdk_command("javac");
         compile.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none"]);
         compile
             .arg("-nowarn")
@@ -66,7 +67,7 @@ fn run_java(
     has_tls: bool,
     auth_options: &[String],
 ) -> Vec<String> {
-    let mut java = Command::new("java");
+    let mut java = jdk_command("java");
     java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]).args(auth_options);
     java.arg(format!(
         "-Dlogback.configurationFile={}",

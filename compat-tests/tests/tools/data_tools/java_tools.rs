@@ -3,16 +3,16 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::LazyLock;
 
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, class_path, workspace};
-use oxkeeper_compat_tests::tools::{Outcome, short_lived_java};
+use oxkeeper_compat_tests::tools::{Outcome, jdk_command, short_lived_java};
 use oxkeeper_testkit::ChildGuard;
 
 static CLASSES: LazyLock<PathBuf> = LazyLock::new(|| {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("tool-runner");
-    let mut javac = Command::new("javac");
+    let mut javac = jdk_command("javac");
     javac.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none", "-nowarn"]);
     javac.args(["-cp", &class_path(Subject::Java39), "-d"]).arg(&directory);
     javac.arg(workspace().join("compat-tests/tests/tools/data_tools/ToolRunner.java"));
@@ -37,7 +37,7 @@ impl JavaTools {
         java.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), CLASSES.display()));
         java.arg("ToolRunner").arg(&streams.path).current_dir(working_directory);
         // The settings with which `run_class` starts Oxkeeper's tools.
-        java.env("LC_ALL", "C.UTF-8").env("TZ", "Europe/Berlin");
+        java.env("TZ", "Europe/Berlin");
         let process = ChildGuard::spawn(java.stdin(Stdio::piped()).stdout(Stdio::piped()));
         Self { process, working_directory: working_directory.to_owned(), streams }
     }
