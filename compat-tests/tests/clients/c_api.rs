@@ -422,48 +422,54 @@ fn headers_compile_without_warnings_as_c_and_cpp() {
     }
 }
 
-#[test]
-fn c_api_behaves_the_same_with_both_libraries_and_both_servers() {
+/// Runs `api.c` on both servers, for each pair of the library that it is linked with and the
+/// library that it loads. All transcripts must equal that of the first pair on ZooKeeper.
+fn compare_api_transcripts(pairs: &[(Implementation, Implementation)]) {
     let options = Options::test_defaults();
     let servers =
         [Server::start(Subject::Java39, &options), Server::start(Subject::Oxkeeper, &options)];
+
     for threading in Threading::BOTH {
-        let linked_with_apache = compile("api.c", threading, Implementation::Apache, &[]);
-        let linked_with_oxkeeper = compile("api.c", threading, Implementation::Oxkeeper, &[]);
         let mut transcripts = Vec::new();
-        for server in &servers {
-            for (program, implementation) in [
-                (&linked_with_apache, Implementation::Apache),
-                (&linked_with_apache, Implementation::Oxkeeper),
-                (&linked_with_oxkeeper, Implementation::Oxkeeper),
-            ] {
-                let mut command = command_with_library(&program.path, threading, implementation);
+        for &(linked, loaded) in pairs {
+            let program = compile("api.c", threading, linked, &[]);
+            for server in &servers {
+                let run = format!("{threading:?}, {linked:?} on {loaded:?}, {}", server.subject);
+                let mut command = command_with_library(&program.path, threading, loaded);
                 command
                     .arg(server.address().to_string())
-                    .args((implementation == Implementation::Oxkeeper).then_some("exact"));
+                    .args((loaded == Implementation::Oxkeeper).then_some("exact"));
                 let (code, text) = output_within(&mut command, TIMEOUT);
-                assert_eq!(code, 0, "{threading:?} {implementation:?} {}:\n{text}", server.subject);
-                assert!(
-                    !text.contains("in vain"),
-                    "{threading:?} {implementation:?} {}:\n{text}",
-                    server.subject
-                );
-                transcripts.push((implementation, server.subject, text));
+                assert_eq!(code, 0, "{run}:\n{text}");
+                assert!(!text.contains("in vain"), "{run}:\n{text}");
+                transcripts.push((run, text));
             }
         }
-        let reference = &transcripts[0].2;
+
+        let (_, reference) = &transcripts[0];
         assert!(reference.lines().count() > 300, "{reference}");
-        for (implementation, subject, text) in &transcripts[1..] {
+        for (run, text) in &transcripts[1..] {
             for (expected, line) in reference.lines().zip(text.lines()) {
-                assert_eq!(expected, line, "{threading:?} {implementation:?} {subject}");
+                assert_eq!(expected, line, "{run}");
             }
-            assert_eq!(
-                reference.lines().count(),
-                text.lines().count(),
-                "{threading:?} {implementation:?} {subject}:\n{text}"
-            );
+            assert_eq!(reference.lines().count(), text.lines().count(), "{run}:\n{text}");
         }
     }
+}
+
+/// Needs no Apache library, so it runs on every distribution.
+#[test]
+fn c_api_behaves_the_same_on_both_servers() {
+    compare_api_transcripts(&[(Implementation::Oxkeeper, Implementation::Oxkeeper)]);
+}
+
+#[test]
+fn c_api_behaves_the_same_with_both_libraries_and_both_servers() {
+    compare_api_transcripts(&[
+        (Implementation::Apache, Implementation::Apache),
+        (Implementation::Apache, Implementation::Oxkeeper),
+        (Implementation::Oxkeeper, Implementation::Oxkeeper),
+    ]);
 }
 
 /// Removes dates, ids and times from the output of the original's programs.

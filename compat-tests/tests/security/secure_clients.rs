@@ -180,15 +180,19 @@ cases!(
     [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
 );
 
+fn start_requiring_authentication(subject: Subject) -> SecureServer {
+    SecureServer::start(subject, |options| {
+        options
+            .property("zookeeper.superUser", "super")
+            .line("enforce.auth.enabled", "true")
+            .line("enforce.auth.schemes", "sasl,x509")
+    })
+}
+
 #[test]
-fn zkcli_and_kazoo_authenticate_with_digest_md5_over_tls() {
-    let transcript = compare_on_both_servers(|subject| {
-        let secure = SecureServer::start(subject, |options| {
-            options
-                .property("zookeeper.superUser", "super")
-                .line("enforce.auth.enabled", "true")
-                .line("enforce.auth.schemes", "sasl,x509")
-        });
+fn zkcli_authenticates_with_digest_md5_over_tls() {
+    compare_on_both_servers(|subject| {
+        let secure = start_requiring_authentication(subject);
         let mut observations = Vec::new();
         let mut note = |text: String, parts: &[&str]| {
             let found: Vec<&str> =
@@ -206,6 +210,15 @@ fn zkcli_and_kazoo_authenticate_with_digest_md5_over_tls() {
         note(secure.zkcli(None, &["get", "/bob"]), &["Insufficient permission"]);
         note(secure.zkcli(Some(admin), &["get", "/bob"]), &["secret"]);
         note(secure.zkcli(Some(wrong), &["get", "/bob"]), &["SASL authentication failed"]);
+        observations
+    });
+}
+
+#[test]
+fn kazoo_authenticates_with_digest_md5_over_tls() {
+    let transcript = compare_on_both_servers(|subject| {
+        let secure = start_requiring_authentication(subject);
+        let mut observations = Vec::new();
         let tls = [("ca", "ca.pem"), ("cert", "client.crt"), ("key", "client.key")]
             .map(|(name, file)| format!("{name}={}", key_store_path(file)));
         let auth_options = |password: &str| {

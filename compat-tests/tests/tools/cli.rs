@@ -26,7 +26,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary, workspace,
 };
-use oxkeeper_compat_tests::tools::short_lived_java;
+use oxkeeper_compat_tests::tools::{LOCALE, jdk_command, short_lived_java};
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.
@@ -38,6 +38,8 @@ enum Cli {
     /// Java's, the reference.
     Java,
     Oxkeeper,
+    /// Our `zkCli.sh`, which executes `oxkeeper cli`.
+    Script,
 }
 
 impl Cli {
@@ -46,7 +48,12 @@ impl Cli {
             Cli::Java => java("WholeLines"),
             Cli::Oxkeeper => {
                 let mut command = Command::new(oxkeeper_binary());
-                command.arg("cli");
+                command.arg("cli").envs([LOCALE]);
+                command
+            }
+            Cli::Script => {
+                let mut command = Command::new(workspace().join("packaging/bin/zkCli.sh"));
+                command.env("OXKEEPER", oxkeeper_binary()).envs([LOCALE]);
                 command
             }
         }
@@ -67,7 +74,7 @@ fn classes() -> &'static Path {
     static CLASSES: OnceLock<PathBuf> = OnceLock::new();
     CLASSES.get_or_init(|| {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("zkcli");
-        let mut compile = Command::new("javac");
+        let mut compile = jdk_command("javac");
         compile.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none"]);
         compile.arg("-nowarn").arg("-d").arg(&directory);
         compile.arg("-cp").arg(class_path(Subject::Java39));
@@ -238,7 +245,7 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<CliOutput> {
             .collect::<Vec<String>>()
     };
     match cli {
-        Cli::Oxkeeper => {
+        Cli::Oxkeeper | Cli::Script => {
             let run = |line: &&str| {
                 let output = cli
                     .command()
@@ -366,7 +373,7 @@ fn compare_shell_script(name: &str, exit_code: i32) {
     let script = script(name);
     let mut all = Vec::new();
     for subject in [Subject::Oxkeeper, Subject::Java39] {
-        let [reference, oxkeeper_result] = [Cli::Java, Cli::Oxkeeper].map(|cli| {
+        let [reference, oxkeeper_result] = [Cli::Java, Cli::Script].map(|cli| {
             let server = server(subject);
             let mut command = cli.command();
             command.arg("-server").arg(host_port(&server));
