@@ -8,6 +8,7 @@ use std::time::Duration;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 use crate::subject::{TemporaryDirectory, workspace};
+use crate::tools::LOCALE;
 
 /// With threads or without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl Implementation {
         match (self, threading) {
             (Implementation::Oxkeeper, _) => install_prefix().join("lib").join(file),
             (Implementation::Apache, Threading::Multi) => {
-                library_directory(Path::new("/")).join(file)
+                library_directory(&debian("libzookeeper-mt2")).join(file)
             }
             (Implementation::Apache, Threading::Single) => {
                 library_directory(&debian("libzookeeper-st2")).join(file)
@@ -232,6 +233,7 @@ pub fn under_valgrind(program: &Path, threading: Threading) -> Command {
 /// If it fails.
 pub fn output(command: &mut Command) -> String {
     let output = command
+        .envs([LOCALE])
         .stdin(Stdio::null())
         .output()
         .unwrap_or_else(|error| panic!("{command:?}: {error}"));

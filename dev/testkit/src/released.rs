@@ -17,8 +17,8 @@ pub fn previous(workspace: &Path, target: &Path) -> PathBuf {
     }
 }
 
-/// Builds a version from its tag, or from `commit` in a clone without tags. Returns its binary.
-pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
+/// Unpacks a version from its tag, or from `commit` in a clone without tags. Returns its directory.
+pub fn unpack(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
     let revision = find_revision(workspace, version, commit);
 
     let directory = target.join("released").join(version);
@@ -27,6 +27,12 @@ pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> Pa
     run_ok(git(workspace).args(["archive", &revision, "--output"]).arg(&archive));
     // The files get the time of the commit, so a second run compiles nothing.
     run_ok(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
+    directory
+}
+
+/// Builds a version that [`unpack`] finds, and returns its binary.
+pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
+    let directory = unpack(workspace, target, version, commit);
 
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);

@@ -2,6 +2,7 @@
 //!
 //! Except for `capi` and `zkcli`, `oxkeeper-bench` measures, in a process of its own.
 
+use crate::build::SHIPPED;
 use crate::capi;
 use crate::process::{cargo, execute};
 use std::ffi::OsString;
@@ -35,10 +36,10 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         "capi" => capi::bench(root, rest),
         "counts" => counts(root, &target, rest),
         "zkcli" => {
-            build(root, &["--release", "-p", "oxkeeper"])?;
+            build(root, &["--profile", SHIPPED, "-p", "oxkeeper"])?;
             let mut script = Command::new("python3");
             script.arg(root.join("dev/bench/zkcli.py"));
-            execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
+            execute(script.arg("--oxkeeper").arg(target.join(SHIPPED).join("oxkeeper")).args(rest))
         }
         "builds" | "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
             execute(generator(root, &target, first, rest)?.args(rest))
@@ -56,10 +57,10 @@ fn generator(
 ) -> Result<Command, String> {
     // Separate builds give the server the features with which it is shipped.
     if !arguments.iter().any(|argument| argument == "--oxkeeper") {
-        build(root, &["--release", "-p", "oxkeeper"])?;
+        build(root, &["--profile", SHIPPED, "-p", "oxkeeper"])?;
     }
-    build(root, &["--release", "-p", "oxkeeper-bench"])?;
-    let binaries = target.join("release");
+    build(root, &["--profile", SHIPPED, "-p", "oxkeeper-bench"])?;
+    let binaries = target.join(SHIPPED);
     let mut generator = Command::new(binaries.join("oxkeeper-bench"));
     generator.current_dir(root).arg(command).arg("--oxkeeper").arg(binaries.join("oxkeeper"));
     Ok(generator)

@@ -21,6 +21,9 @@ pub(crate) const USAGE: &str =
 /// or documents then causes no build.
 pub(crate) const OMIT_COMMIT: &str = "OXKEEPER_OMIT_COMMIT";
 
+/// Profile in the root `Cargo.toml` for the server in packages, images and published benchmarks.
+pub(crate) const SHIPPED: &str = "shipped";
+
 /// Profile in the root `Cargo.toml` for the C library.
 const LIBRARY: &str = "library";
 
@@ -80,7 +83,7 @@ impl Build {
     pub(crate) fn program(&mut self, root: &Path) -> Result<PathBuf, String> {
         let program = match self.program.take() {
             Some(program) => program,
-            None => self.compile(root, "release", &["oxkeeper"], &["oxkeeper"])?.join("oxkeeper"),
+            None => self.compile(root, SHIPPED, &["oxkeeper"], &["oxkeeper"])?.join("oxkeeper"),
         };
         self.arch.check_file(&program)?;
         Ok(self.program.insert(program).clone())
@@ -124,12 +127,12 @@ impl Build {
 
         // Other flags in the usual directory would replace the dynamically linked program.
         let directory = target().join("static");
-        let mut build = self.cargo(root, "release", Some(&triple))?;
+        let mut build = self.cargo(root, SHIPPED, Some(&triple))?;
         build.args(["-p", "oxkeeper", "--target-dir"]).arg(&directory);
         build.envs(compiler.map(|compiler| (variable, compiler)));
         let flags = std::env::var("RUSTFLAGS").unwrap_or_default();
         execute(build.env("RUSTFLAGS", format!("{flags} -C target-feature=+crt-static")))?;
-        Ok(directory.join(triple).join(self.directory_name("release")).join("oxkeeper"))
+        Ok(directory.join(triple).join(self.directory_name(SHIPPED)).join("oxkeeper"))
     }
 
     /// Compiles packages with dynamic linking, and returns the directory of their binaries.
@@ -208,4 +211,43 @@ pub(crate) fn commit(root: &Path) -> Option<String> {
     root.join(".git").exists().then_some(())?;
     git(&["status", "--porcelain", "--untracked-files=no"]).filter(String::is_empty)?;
     git(&["rev-parse", "--short=12", "HEAD"])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::clients::workspace;
+
+    #[test]
+    fn shipped_undoes_every_override_of_release() {
+        let manifest = crate::stage::read(&workspace().join("Cargo.toml")).unwrap();
+        let rows = |profile: &str| {
+            let header = format!("[profile.{profile}.package]");
+            let table = manifest.lines().skip_while(|line| *line != header).skip(1);
+            table.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
+        };
+
+        let reset = |row: &&str| format!("{} = 3", row.split_once(" = ").unwrap().0);
+        let expected: Vec<String> = rows("release").iter().map(reset).collect();
+        assert!(!expected.is_empty());
+        assert_eq!(rows(SHIPPED), expected);
+        assert_eq!(manifest.matches(r#"inherits = "release""#).count(), 1, "inherit `shipped`");
+    }
+
+    /// Otherwise CI, the benchmarks and `cargo run --release` would each compile the server again.
+    #[test]
+    fn the_default_members_add_no_feature_to_the_server() {
+        let features = |selection: &[&str]| -> BTreeSet<String> {
+            let mut tree = cargo(&workspace());
+            tree.args(["tree", "--edges=normal,build", "--prefix=none", "--format={p} [{f}]"]);
+            let listed = text(tree.args(selection)).unwrap();
+            listed.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+        };
+
+        let (server, default) = (features(&["-p", "oxkeeper"]), features(&[]));
+        let changed: Vec<&String> = server.difference(&default).collect();
+        assert!(server.len() > 100 && changed.is_empty(), "{changed:#?}");
+    }
 }

@@ -10,7 +10,7 @@ use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 
 use crate::clients;
 use crate::install::Request;
-use crate::prerequisites::{self, C_CLIENT, install_packages};
+use crate::prerequisites::{self, C_CLIENT, apt, install_packages};
 use crate::process::{cargo, execute};
 
 /// Runs `install-capi`, which takes the options of `install`.
@@ -42,9 +42,14 @@ fn install_for_races(root: &Path, to: &Path) -> Result<(), String> {
     copy(&target.join(triple).join("debug/libzookeeper_mt.so"), &to.join("libzookeeper_mt.so.2"))
 }
 
-/// Packages that are only unpacked, because two of the -dev packages conflict.
-const UNPACKED: &[&str] =
-    &["libzookeeper-st2", "libzookeeper-mt-dev", "libzookeeper-st-dev", "libsasl2-dev"];
+/// Packages that are only unpacked, which needs no root. Two of the -dev packages conflict.
+const UNPACKED: &[&str] = &[
+    "libzookeeper-mt2",
+    "libzookeeper-st2",
+    "libzookeeper-mt-dev",
+    "libzookeeper-st-dev",
+    "libsasl2-dev",
+];
 
 /// Their directory below the target directory, where `compat-tests` expects them.
 const DEBIAN: &str = "capi-debian";
@@ -124,17 +129,24 @@ pub(crate) fn fetch_linter() -> Result<(), String> {
     })
 }
 
-/// Unpacks those packages of Debian's library that cannot be installed.
+pub(crate) fn is_original_unpacked() -> bool {
+    let directory = clients::target().join(DEBIAN);
+    UNPACKED.iter().chain(&["complete"]).all(|name| directory.join(name).exists())
+}
+
+/// Unpacks the packages of Debian's library.
 ///
 /// # Errors
 /// The command that failed.
 pub(crate) fn unpack_original() -> Result<(), String> {
-    let directory = clients::target().join(DEBIAN);
-    if directory.join("complete").exists()
-        && UNPACKED.iter().all(|package| directory.join(package).exists())
-    {
+    if is_original_unpacked() {
         return Ok(());
     }
+    if apt::can_install() {
+        apt::update()?;
+    }
+
+    let directory = clients::target().join(DEBIAN);
     fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     execute(
         Command::new("apt-get").args(["-qq", "download"]).args(UNPACKED).current_dir(&directory),

@@ -8,9 +8,8 @@ use std::process::Command;
 use crate::prerequisites::{self, JAVA, KDC, KILL, TLS_TOOLS};
 use crate::process::execute;
 
-/// Downloads the Java clients of 3.9 and 3.8, and Curator.
+/// Downloads the Java client of 3.8, and Curator.
 pub(crate) fn fetch_java_clients() -> Result<(), String> {
-    fetch_jars("java", "java-3.9", &["-Dzookeeper.version=3.9.6"])?;
     fetch_jars("java", "java-3.8", &["-Dzookeeper.version=3.8.4"])?;
     fetch_jars("curator", "curator", &[])
 }

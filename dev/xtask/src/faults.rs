@@ -4,11 +4,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_testkit::released::{self, PREVIOUS_VERSION};
+use oxkeeper_testkit::released::{self, PREVIOUS_SOURCE, PREVIOUS_VERSION};
 
+use crate::build::SHIPPED;
 use crate::clients::target;
 use crate::prerequisites::{self, COMPILERS, JAVA_CLIENTS, KILL, NETWORK, TLS_TOOLS};
 use crate::process::{cargo, execute};
+use crate::stage;
 
 /// # Errors
 /// If something cannot be installed or built, or a scenario fails.
@@ -32,7 +34,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     execute(matrix.env("TMPDIR", "/dev/shm"))
 }
 
-/// Builds the previous release with optimisation, because a slow reference would hide regressions.
+/// Builds the previous release as it was shipped, because a slow reference would hide regressions.
 ///
 /// # Errors
 /// If the build fails.
@@ -41,11 +43,13 @@ pub(crate) fn build_previous(root: &Path) -> Result<PathBuf, String> {
         return Ok(binary.into());
     }
 
-    // The unoptimised build of the upgrade tests unpacks the sources.
-    released::previous(root, &target());
+    let sources = released::unpack(root, &target(), PREVIOUS_VERSION, PREVIOUS_SOURCE);
+    // Before 0.7.0, the shipped server was built with `release`.
+    let manifest = stage::read(&sources.join("Cargo.toml"))?;
+    let profile = if manifest.contains("[profile.shipped]") { SHIPPED } else { "release" };
 
-    let sources = target().join("released").join(PREVIOUS_VERSION);
-    let build = ["build", "--release", "--locked", "-p", "oxkeeper", "--target-dir", "target"];
-    execute(cargo(&sources).args(build))?;
-    Ok(sources.join("target/release/oxkeeper"))
+    let mut build = cargo(&sources);
+    build.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
+    execute(build.args(["--profile", profile]))?;
+    Ok(sources.join("target").join(profile).join("oxkeeper"))
 }

@@ -33,8 +33,8 @@ type Command = fn(&Path, &[String]) -> Result<(), String>;
 const COMMANDS: &[(&str, &str, Command)] = &[
     (
         "test",
-        "[--list | --only STEP...]: runs all checks of CI, or some of them; those that install \
-         packages need Debian 12 and root",
+        "[--remaining | --list | --only STEP...]: runs the quick part of CI; --remaining runs the \
+         rest, which needs Debian 12 and root",
         test::run,
     ),
     (

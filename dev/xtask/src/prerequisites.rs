@@ -6,6 +6,10 @@ use std::process::Command;
 use crate::process::{execute, output};
 use crate::{capi, clients, secure_c};
 
+pub(crate) mod apt;
+
+pub(crate) use apt::install_packages;
+
 /// A prerequisite of tests.
 pub(crate) struct Prerequisite {
     /// Its name in `cargo xtask prerequisites NAME`.
@@ -31,6 +35,12 @@ impl Prerequisite {
         Self { name, depends_on: &[], packages, fetch: || Ok(()), optional: None }
     }
 
+    /// Whether its packages can be found on other distributions too.
+    #[cfg(test)]
+    pub(crate) fn is_portable(&self) -> bool {
+        self.packages.iter().all(|package| apt::program_of(package).is_some())
+    }
+
     /// If it is optional and missing, says what is therefore not tested.
     pub(crate) fn skip_reason(&self) -> Option<&'static str> {
         self.optional
@@ -42,7 +52,10 @@ impl Prerequisite {
 
 /// `kill` and `ps`.
 pub(crate) static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
-/// For the C programs of the tests, and the engine of the fuzzers.
+/// For the C programs of the tests.
+pub(crate) static C_COMPILER: Prerequisite =
+    Prerequisite::packages("c-compiler", &["gcc", "binutils"]);
+/// Also for the C++ programs of the tests, and the engine of the fuzzers.
 pub(crate) static COMPILERS: Prerequisite =
     Prerequisite::packages("compilers", &["gcc", "g++", "binutils"]);
 /// Namespaces with links that can be cut; Python delays packets on them.
@@ -98,13 +111,15 @@ pub(crate) static ARM64: Prerequisite = Prerequisite {
         &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross", "qemu-user"],
     )
 };
-/// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.6.
-pub(crate) static JAVA: Prerequisite = Prerequisite {
+/// A JDK, and the jars of the reference server, 3.9.6.
+pub(crate) static JDK: Prerequisite = Prerequisite {
     fetch: fetch_reference,
-    ..Prerequisite::packages(
-        "java",
-        &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless", "maven"],
-    )
+    ..Prerequisite::packages("jdk", &["default-jdk-headless", "maven"])
+};
+/// Both reference servers: 3.9.6, and Debian's 3.8.0 with its scripts.
+pub(crate) static JAVA: Prerequisite = Prerequisite {
+    depends_on: &[&JDK],
+    ..Prerequisite::packages("java", &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless"])
 };
 /// The server of ZooKeeper 3.4.14, the one old release that CI runs.
 pub(crate) static JAVA_3_4: Prerequisite = Prerequisite {
@@ -126,9 +141,15 @@ pub(crate) static JAVA_3_10: Prerequisite = Prerequisite {
     fetch: fetch_3_10,
     ..Prerequisite::packages("java-3.10", &[])
 };
+/// The Java client of 3.9.
+pub(crate) static JAVA_CLIENT: Prerequisite = Prerequisite {
+    depends_on: &[&JDK],
+    fetch: || clients::fetch_jars("java", "java-3.9", &["-Dzookeeper.version=3.9.6"]),
+    ..Prerequisite::packages("java-client", &[])
+};
 /// The Java clients of 3.8 and 3.9, and Curator.
 pub(crate) static JAVA_CLIENTS: Prerequisite = Prerequisite {
-    depends_on: &[&JAVA],
+    depends_on: &[&JAVA, &JAVA_CLIENT],
     fetch: clients::fetch_java_clients,
     ..Prerequisite::packages("java-clients", &[])
 };
@@ -167,6 +188,27 @@ pub(crate) static PORCUPINE: Prerequisite =
     Prerequisite { fetch: build_porcupine, ..Prerequisite::packages("porcupine", &["golang-go"]) };
 pub(crate) static RUST_CLIENT: Prerequisite =
     Prerequisite { fetch: clients::fetch_rust, ..Prerequisite::packages("rust-client", &[]) };
+/// Debian 12's build of Apache's C library, with its headers. Unpacking it needs no root.
+pub(crate) static APACHE_C_LIBRARY: Prerequisite = Prerequisite {
+    depends_on: &[&C_COMPILER],
+    fetch: || {
+        if !apt::is_debian_12() {
+            return Ok(());
+        }
+        install_packages(&["g++"])?;
+        capi::unpack_original()
+    },
+    optional: Some(Optional {
+        // CI runs as root, and must fail rather than skip the comparison after a failed download.
+        is_available: || {
+            apt::is_debian_12()
+                && (apt::can_install() || capi::is_original_unpacked() && is_in_path("g++"))
+        },
+        skip_reason: "the comparison with Apache's C library is skipped, because it needs Debian \
+                      12 with g++ and current package lists (apt-get update)",
+    }),
+    ..Prerequisite::packages("apache-c-library", &[])
+};
 /// Debian's C client, with its headers and programs.
 pub(crate) static C_CLIENT: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS],
@@ -273,9 +315,10 @@ pub(crate) static HBASE: Prerequisite = Prerequisite {
     ..Prerequisite::packages("hbase", &[])
 };
 
-/// All that `cargo xtask test` needs.
+/// All that CI needs.
 pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &KILL,
+    &C_COMPILER,
     &COMPILERS,
     &NETWORK,
     &TLS_TOOLS,
@@ -286,8 +329,10 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &KDC,
     &PACKAGING,
     &EXAMPLES,
+    &JDK,
     &JAVA,
     &JAVA_3_4,
+    &JAVA_CLIENT,
     &JAVA_CLIENTS,
     &KAZOO,
     &CHDB,
@@ -298,6 +343,7 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &GO,
     &PORCUPINE,
     &RUST_CLIENT,
+    &APACHE_C_LIBRARY,
     &C_CLIENT,
     &SECURE_C_CLIENT,
     &BINDINGS,
@@ -321,9 +367,6 @@ static FOR_SOAK: &[&Prerequisite] = &[
     &CLUSTER_HOST,
     &KUBERNETES,
 ];
-
-/// Packages that are not needed if their program has been installed in another way.
-const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];
 
 const FETCH_ATTEMPTS: u32 = 3;
 
@@ -360,7 +403,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
 /// The command that failed, unless the prerequisite is optional.
 pub(crate) fn install(needs: &[&'static Prerequisite]) -> Result<(), String> {
     let needs = in_dependency_order(needs.iter().copied());
-    install_packages(&needs.iter().flat_map(|need| need.packages).copied().collect::<Vec<_>>())?;
+    install_packages(&packages_of(&needs))?;
     for need in needs {
         match fetch_with_retries(need.name, need.fetch) {
             Ok(()) => {}
@@ -404,29 +447,30 @@ pub(crate) fn in_dependency_order(
     ordered
 }
 
-/// Installs those of Debian's packages that are missing.
+/// Lets a run fail before its builds, instead of minutes later. `needs` includes the dependencies.
 ///
 /// # Errors
-/// If apt is missing or fails.
-pub(crate) fn install_packages(packages: &[&str]) -> Result<(), String> {
-    let is_replaced = |package: &str| {
-        ALTERNATIVES.iter().any(|(replaced, program)| *replaced == package && is_in_path(program))
-    };
-    let mut missing = packages.to_vec();
-    missing.sort_unstable();
-    missing.dedup();
-    missing.retain(|package| !is_replaced(package) && !is_installed(package));
-    if missing.is_empty() {
-        return Ok(());
+/// The missing packages, if this process cannot install them.
+pub(crate) fn check_installable(needs: &[&Prerequisite]) -> Result<(), String> {
+    apt::check_installable(&packages_of(needs))
+}
+
+fn packages_of(needs: &[&Prerequisite]) -> Vec<&'static str> {
+    needs.iter().flat_map(|need| need.packages).copied().collect()
+}
+
+/// Installs rustfmt and Clippy, which rustup's minimal profile lacks.
+///
+/// # Errors
+/// If one is missing and rustup cannot add it.
+pub(crate) fn add_rust_components() -> Result<(), String> {
+    for (component, subcommand) in [("rustfmt", "fmt"), ("clippy", "clippy")] {
+        if output(Command::new("cargo").args([subcommand, "--version"])).is_err() {
+            execute(Command::new("rustup").args(["component", "add", component]))
+                .map_err(|reason| format!("{component} is missing; install it. {reason}"))?;
+        }
     }
-    println!("installing {}", missing.join(" "));
-    let mut install = Command::new("apt-get");
-    install.args(["-qq", "-y", "--no-install-recommends", "install"]).args(&missing);
-    execute(Command::new("apt-get").args(["-qq", "update"]))
-        .and_then(|()| execute(install.env("DEBIAN_FRONTEND", "noninteractive")))
-        .map_err(|reason| {
-            format!("{reason}; it takes Debian 12 and root to install {}", missing.join(" "))
-        })
+    Ok(())
 }
 
 /// Downloads the jars of the reference release.
@@ -549,11 +593,6 @@ fn unpack_zookeeper_39_scripts() -> Result<(), String> {
     std::fs::remove_dir_all(&place).map_err(failed)
 }
 
-fn is_installed(package: &str) -> bool {
-    let query = Command::new("dpkg-query").args(["-W", "-f", "${Status}", package]).output();
-    query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
-}
-
 pub(crate) fn is_in_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
@@ -567,7 +606,7 @@ mod tests {
     fn prerequisites_are_deduplicated_and_follow_their_dependencies() {
         let ordered = in_dependency_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
         let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
-        assert_eq!(names, ["java", "compilers", "c-client", "secure-c-client", "kazoo"]);
+        assert_eq!(names, ["jdk", "java", "compilers", "c-client", "secure-c-client", "kazoo"]);
     }
 
     #[test]

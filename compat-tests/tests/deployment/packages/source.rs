@@ -19,13 +19,14 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Settings of both builds. They share their directories and flags, so that nothing is compiled
 /// twice; the spec leaves the flags to the distribution.
 const SETTINGS: &str = "
-export CARGO_TARGET_DIR=/root/target CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_DEV_DEBUG=false
+export CARGO_TARGET_DIR=/root/target CARGO_PROFILE_SHIPPED_DEBUG=false
 export DEB_BUILD_OPTIONS='noopt noautodbgsym' DPKG_DEB_COMPRESSOR_LEVEL=0
 cd /root/oxkeeper-*/
 ";
 const RPMBUILD: &str = r#"
 eval "$(DEB_BUILD_MAINT_OPTIONS=hardening=+all dpkg-buildflags --export=sh)"
-export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_SMALL_LTO=off
+export RUSTFLAGS='-Copt-level=0 -Cdebug-assertions=off'
+export CARGO_PROFILE_SHIPPED_LTO=off CARGO_PROFILE_SMALL_LTO=off
 export SOURCE_DATE_EPOCH=$(dpkg-parsechangelog -S Timestamp)
 cd /root
 unshare --net rpmbuild -tb --nodeps oxkeeper-*.tar.xz --define '_builddir /root' \

@@ -2,6 +2,7 @@
 //! named `BINARY::MODULE`. A test checks that [`MODULES`] is complete.
 
 use super::checks::{C_LIBRARY, DEBUG_BUILD, DEBUG_C_LIBRARY, RELEASE_BUILD};
+use super::quick;
 use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{
@@ -155,31 +156,38 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("tools::zkserver", &[&JAVA, &ZOOKEEPER_39_SCRIPTS], &[]),
 ];
 
-/// Returns the steps that CI runs.
-pub(super) fn ci_steps() -> Vec<Step> {
+/// Returns the steps that CI runs after those of [`quick`].
+pub(super) fn remaining_steps() -> Vec<Step> {
     let mut steps = Vec::new();
     for module in modules() {
-        let mut step = step(module);
+        let mut step = ci_step(module);
         if has(module, DebugServer) {
             step = with_debug_server(step);
         }
-        if has(module, Background) {
-            step = step.lane(Lane::IoBound);
-        }
-        step.runs_alone = has(module, Alone);
         if has(module, DebugCLibrary) {
             let debug = step.clone().env("OXKEEPER_CAPI", target().join("capi-debug"));
             steps.push(debug.named(&format!("{module}{DEBUG_SUFFIX}")));
         }
-        steps.push(step);
+        steps.extend(quick::remainder(step));
     }
     steps.push(
         ignored("helm", "deployment::containers", "helm")
             .args(&["--skip=_extended"])
-            .skip_without(&HELM),
+            .skip_without(&HELM)
+            .timeout_minutes(TIMEOUT_MINUTES),
     );
     steps.sort_by_key(|step| step.runs_alone);
-    steps.into_iter().map(|step| step.timeout_minutes(TIMEOUT_MINUTES)).collect()
+    steps
+}
+
+/// Returns a module's step with its place in CI's schedule.
+pub(super) fn ci_step(module: &str) -> Step {
+    let mut step = step(module).timeout_minutes(TIMEOUT_MINUTES);
+    if has(module, Background) {
+        step = step.lane(Lane::IoBound);
+    }
+    step.runs_alone = has(module, Alone);
+    step
 }
 
 /// Returns each module as `BINARY::MODULE`.
@@ -224,9 +232,21 @@ pub(super) fn ignored(name: &str, module: &str, filter: &str) -> Step {
 }
 
 /// Replaces the step's server with the debug build.
-pub(super) fn with_debug_server(mut step: Step) -> Step {
-    step.after.retain(|build| *build != RELEASE_BUILD);
-    step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD])
+pub(super) fn with_debug_server(step: Step) -> Step {
+    with_server(step, DEBUG_BUILD, "debug")
+}
+
+/// Replaces the release build with another, whose binary is in this directory below `target`. A
+/// binary that the developer or the step names in `OXKEEPER_BIN` takes precedence.
+pub(super) fn with_server(mut step: Step, build: &'static str, directory: &str) -> Step {
+    for earlier in step.after.iter_mut().filter(|earlier| **earlier == RELEASE_BUILD) {
+        *earlier = build;
+    }
+
+    let binary = std::env::var_os("OXKEEPER_BIN")
+        .unwrap_or_else(|| target().join(directory).join("oxkeeper").into());
+    step.environment.insert(0, ("OXKEEPER_BIN", binary));
+    step
 }
 
 fn in_own_network(mut step: Step) -> Step {

@@ -5,9 +5,11 @@
 
 use super::checks;
 use super::step::Step;
+use crate::build::SHIPPED;
 use crate::clients::target;
 use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, MUSL, PACKAGING};
 
+pub(super) const SHIPPED_BUILD: &str = "shipped build";
 pub(super) const ASSERTIONS_BUILD: &str = "assertions build";
 pub(super) const PREVIOUS_BUILD: &str = "previous release build";
 pub(super) const OPTIMISED_PREVIOUS_BUILD: &str = "optimised previous release build";
@@ -27,6 +29,8 @@ pub(super) fn all() -> Vec<Step> {
         checks::debug_build(),
         checks::c_library(),
         checks::debug_c_library(),
+        Step::new(SHIPPED_BUILD, &["cargo", "build", "--profile", SHIPPED, "-p", "oxkeeper"])
+            .build(),
         Step::new(ASSERTIONS_BUILD, &["cargo", "build", "--profile=assertions", "-p", "oxkeeper"])
             .build(),
         Step::xtask(PREVIOUS_BUILD, &["build-previous"]).needs(&[&COMPILERS]).build(),
@@ -45,7 +49,7 @@ pub(super) fn minutes(name: &str) -> u64 {
     match name {
         checks::C_LIBRARY | checks::DEBUG_C_LIBRARY => 1,
         PREVIOUS_BUILD => 3,
-        GLIBC_BUILD | ARM64_BUILD | OPTIMISED_PREVIOUS_BUILD => 6,
+        SHIPPED_BUILD | GLIBC_BUILD | ARM64_BUILD | OPTIMISED_PREVIOUS_BUILD => 6,
         _ => 5,
     }
 }

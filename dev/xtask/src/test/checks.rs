@@ -1,13 +1,16 @@
-//! The steps of CI, and the order that keeps two cores busy.
+//! The steps of CI, and the order that keeps two cores busy. CI runs [`quick`] and then
+//! [`remaining`], each in three lanes:
 //!
-//! | | main lane | I/O-bound lane | CPU-bound lane |
+//! | | main lane | I/O-bound lane | CPU-bound lane, when idle |
 //! |---|---|---|---|
-//! | first | debug builds, unit tests | prerequisites | release build |
-//! | then | black box | its background modules | lint, simulator, fuzzer and so on, when idle |
+//! | first | builds, unit tests | prerequisites | lint, or fuzzers and other checks |
+//! | then | black box | its background modules | the same, and the simulator |
 //! | last | its modules that run alone | | the same |
 
-use super::step::{Lane, Step};
-use super::{black_box, builds, libtest};
+use std::path::PathBuf;
+
+use super::step::{Lane, Step, Tests};
+use super::{black_box, builds, libtest, quick};
 use crate::bench;
 use crate::clients::target;
 use crate::dependencies::{UNOPTIMISED, native_triple, without_aws_lc_build};
@@ -15,13 +18,11 @@ use crate::prerequisites::{
     ACTIONLINT, COMPILERS, CONSOLE_TOOLS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, VALGRIND,
 };
 
-/// Names of the builds. The black box tests the release build; the tests themselves are debug
-/// builds, since link-time optimisation of each would take minutes.
+/// Names of the builds. The tests themselves are debug builds.
 pub(super) const RELEASE_BUILD: &str = "release build";
 pub(super) const DEBUG_BUILD: &str = "debug build";
 pub(super) const C_LIBRARY: &str = "C library";
 pub(super) const DEBUG_C_LIBRARY: &str = "debug C library";
-const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY, DEBUG_C_LIBRARY];
 
 /// Older versions of gofmt exit with 0 even if they find differences.
 const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#;
@@ -36,17 +37,22 @@ const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
 
 const WORKFLOW_LINT: &str = r#"shellcheck -x .ci/*; PATH="$PATH:$TOOLS" actionlint"#;
 
-/// Returns the steps of a whole run.
+/// Returns the steps of plain `cargo xtask test`, the contributor's command.
+pub(super) fn quick() -> Vec<Step> {
+    for_whole_run(quick_table())
+}
+
+/// Returns the other steps of CI.
+pub(super) fn remaining() -> Vec<Step> {
+    for_whole_run(remaining_table())
+}
+
+/// Returns each step of CI once.
 pub(super) fn all() -> Vec<Step> {
-    let mut steps = table();
-    for step in &mut steps {
-        if step.name == DEBUG_BUILD {
-            *step = debug_build().args(&["--tests", "--examples"]);
-        } else if step.needs.iter().any(|need| need.name == KILL.name) {
-            // This step starts servers, which a build at normal priority would starve.
-            step.after = BUILDS.to_vec();
-        } else if step.expects_tests {
-            step.after.push(DEBUG_BUILD);
+    let mut steps = quick_table();
+    for step in remaining_table() {
+        if steps.iter().all(|known| known.name != step.name) {
+            steps.push(step);
         }
     }
     steps
@@ -54,14 +60,15 @@ pub(super) fn all() -> Vec<Step> {
 
 /// Returns the steps with these names, and the builds that they need.
 pub(super) fn only(names: &[String]) -> Result<Vec<Step>, String> {
-    Ok(in_one_lane(select(table(), names)?))
+    Ok(in_one_lane(select(all(), names)?))
 }
 
-/// Keeps the steps with these names. `BINARY` and `MODULE` each select the step `BINARY::MODULE`.
+/// Keeps the steps with these names. `BINARY`, `MODULE` and `BINARY::MODULE` each select all steps
+/// of that module.
 pub(super) fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
     let is_named = |step: &Step, name: &String| {
         let path = step.name.trim_end_matches(black_box::DEBUG_SUFFIX);
-        step.name == *name || path == name || path.split("::").any(|segment| segment == name)
+        step.name == *name || format!("::{path}::").contains(&format!("::{name}::"))
     };
     if let Some(name) = names.iter().find(|name| !steps.iter().any(|step| is_named(step, name))) {
         let known: Vec<&str> = steps.iter().map(|step| step.name.as_str()).collect();
@@ -81,41 +88,64 @@ pub(super) fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
     chosen.into_iter().map(|step| step.lane(Lane::Main)).collect()
 }
 
-fn table() -> Vec<Step> {
-    let unit_tests = |name| {
-        Step::new(name, &["cargo", "test", "--no-fail-fast", "--workspace"])
-            .args(&["--exclude", black_box::PACKAGE])
-            .expecting_tests()
-    };
-    // A directory of their own: cargo locks the one in which it builds, and an idle step may hold
-    // the lock for minutes.
-    let lint_directory = target().join("lint");
-    let lint = |name, command: &[&str]| {
-        Step::new(name, command)
-            .args(&["--workspace", "--keep-going", "--config", UNOPTIMISED, "--target-dir"])
-            .args(&[&lint_directory])
-            .args(&without_aws_lc_build(&native_triple()))
-    };
+/// Compiles all tests in one build, and lets the steps wait for the builds.
+fn for_whole_run(mut steps: Vec<Step>) -> Vec<Step> {
+    let mut builds = vec![DEBUG_BUILD, C_LIBRARY, RELEASE_BUILD, DEBUG_C_LIBRARY];
+    builds.retain(|build| steps.iter().any(|step| step.name == *build));
 
+    for step in &mut steps {
+        if step.name == DEBUG_BUILD {
+            *step = debug_build().args(&["--tests", "--examples"]);
+        } else if step.tests != Tests::Unchecked && step.lane != Lane::Main {
+            // A build at normal priority would starve this step's servers. In the main lane, the
+            // steps follow the builds anyway.
+            step.after.clone_from(&builds);
+        }
+    }
+    steps
+}
+
+fn quick_table() -> Vec<Step> {
     let mut steps = vec![
-        release_build(),
         Step::new("format", &["cargo", "fmt", "--all", "--check"]).timeout_minutes(10),
-        Step::xtask("licences", &["licences"]).timeout_minutes(10),
         debug_build(),
         unit_tests("unit tests"),
+        c_library(),
+    ];
+    steps.extend(quick::steps().into_iter().map(black_box::with_debug_server));
+
+    let clippy =
+        lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]);
+    let simulator = Step::tests("simulator", "sim").args(&["--ignored"]);
+    steps.extend([clippy, simulator].map(Step::at_idle_priority));
+    steps
+}
+
+/// After [`quick`], the first two builds have nothing to compile.
+fn remaining_table() -> Vec<Step> {
+    let mut steps = vec![
+        debug_build(),
+        c_library(),
+        Step::xtask("licences", &["licences"]).timeout_minutes(10),
+        debug_c_library(),
+        release_build(),
         unit_tests("unit tests with Kerberos")
             .args(&["--tests", "--quiet", "--", "--ignored", "kerberos"])
             .needs(&[&GSSAPI]),
-        c_library(),
-        debug_c_library(),
         Step::tests("harness", libtest::HARNESS)
             .needs(&[&COMPILERS, &JAVA, &KILL, &NETWORK, &PORCUPINE])
             .after(&[RELEASE_BUILD]),
     ];
-    steps.extend(black_box::ci_steps());
+    steps.extend(black_box::remaining_steps());
+
+    // Those that need neither a package nor a build come first, and fill the gaps of the builds.
     steps.extend(
         [
-            lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
+            lint("docs", &["cargo", "doc", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"),
+            Step::new("fallbacks", &["cargo", "test", "-p", "oxkeeper-kernel", "--lib"])
+                .args(&["--features", "portable", "--config", UNOPTIMISED, "--target-dir"])
+                .args(&[lint_directory()]),
+            Step::xtask("oldest Rust", &["oldest-rust"]),
             Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
             Step::new("console lint", &["sh", "-ec", CONSOLE_LINT])
                 .env("TOOLS", crate::clients::directory("console/node_modules/.bin"))
@@ -123,27 +153,37 @@ fn table() -> Vec<Step> {
             Step::new("workflow lint", &["sh", "-ec", WORKFLOW_LINT])
                 .env("TOOLS", crate::clients::directory("actionlint/bin"))
                 .skip_without(&ACTIONLINT),
-            Step::tests("simulator", "sim").args(&["--ignored"]),
+            Step::xtask("fuzz", &["fuzz", "--seconds", "5", "--seed", "1"]).needs(&[&COMPILERS]),
             Step::new("instructions", &bench::count_command(&target(), false))
                 .needs(&[&VALGRIND])
                 .after(&[RELEASE_BUILD, DEBUG_BUILD]),
-            Step::xtask("fuzz", &["fuzz", "--seconds", "5", "--seed", "1"]).needs(&[&COMPILERS]),
-            lint("docs", &["cargo", "doc", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"),
-            Step::new("fallbacks", &["cargo", "test", "-p", "oxkeeper-kernel", "--lib"])
-                .args(&["--features", "portable", "--config", UNOPTIMISED, "--target-dir"])
-                .args(&[&lint_directory]),
-            Step::xtask("oldest Rust", &["oldest-rust"]),
         ]
         .map(Step::at_idle_priority),
     );
     steps
 }
 
-/// Link-time optimisation keeps one processor busy for minutes, so this has a lane of its own.
+fn unit_tests(name: &str) -> Step {
+    Step::new(name, &["cargo", "test", "--no-fail-fast", "--workspace"])
+        .args(&["--exclude", black_box::PACKAGE])
+        .expecting_tests()
+}
+
+fn lint(name: &str, command: &[&str]) -> Step {
+    Step::new(name, command)
+        .args(&["--workspace", "--keep-going", "--config", UNOPTIMISED, "--target-dir"])
+        .args(&[lint_directory()])
+        .args(&without_aws_lc_build(&native_triple()))
+}
+
+/// Cargo locks the directory in which it builds, and an idle step may hold the lock for minutes.
+fn lint_directory() -> PathBuf {
+    target().join("lint")
+}
+
+/// Reuses the build of `cargo run --release`, which resolves the same features.
 pub(super) fn release_build() -> Step {
-    Step::new(RELEASE_BUILD, &["cargo", "build", "--release", "-p", "oxkeeper"])
-        .lane(Lane::CpuBound)
-        .build()
+    Step::new(RELEASE_BUILD, &["cargo", "build", "--release", "-p", "oxkeeper"]).build()
 }
 
 /// The server with its debug assertions, and the load generator. Selecting a test makes cargo
@@ -167,6 +207,7 @@ pub(super) fn debug_c_library() -> Step {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::prerequisites::{APACHE_C_LIBRARY, in_dependency_order};
 
     fn chosen(names: &[&str]) -> Result<Vec<Step>, String> {
         only(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
@@ -184,10 +225,11 @@ mod tests {
             names_of(&chosen(&["reconfig", C_LIBRARY]).unwrap()),
             [DEBUG_BUILD, C_LIBRARY, "ensemble::reconfig"]
         );
-        assert!(
-            names_of(&chosen(&["c_api"]).unwrap())
-                .ends_with(&["clients::c_api, debug", "clients::c_api"])
-        );
+        for name in ["c_api", "clients::c_api"] {
+            let steps = chosen(&[name]).unwrap();
+            assert!(names_of(&steps).contains(&"clients::c_api::match_the_apache_headers"));
+            assert!(names_of(&steps).ends_with(&["clients::c_api, debug", "clients::c_api"]));
+        }
         assert!(chosen(&["kil"]).err().expect("no step has this name").contains("\"kil\""));
     }
 
@@ -198,12 +240,58 @@ mod tests {
     }
 
     #[test]
-    fn a_full_run_has_each_step_once_and_after_its_builds() {
-        let steps = all();
-        for (index, step) in steps.iter().enumerate() {
-            let earlier = names_of(&steps[..index]);
-            assert!(!earlier.contains(&step.name.as_str()), "{}", step.name);
-            assert!(step.after.iter().all(|build| earlier.contains(build)), "{}", step.name);
+    fn each_step_follows_its_builds() {
+        for steps in [quick(), remaining()] {
+            for (index, step) in steps.iter().enumerate() {
+                let earlier = names_of(&steps[..index]);
+                assert!(step.after.iter().all(|build| earlier.contains(build)), "{}", step.name);
+            }
+        }
+    }
+
+    #[test]
+    fn ci_runs_each_step_once_and_has_every_module() {
+        let mut steps = [quick(), remaining()].concat();
+        steps.retain(|step| !step.is_build);
+        let names = names_of(&steps);
+        for (index, name) in names.iter().enumerate() {
+            assert!(!names[..index].contains(name), "{name}");
+        }
+        for module in black_box::modules() {
+            assert!(names.contains(&module), "{module}");
+        }
+    }
+
+    #[test]
+    fn the_remaining_steps_skip_exactly_the_quick_tests() {
+        let mut selected = Vec::new();
+        for step in quick::steps() {
+            let module = black_box::module_of(&step.name).unwrap();
+            if let Some(filter) = step.name.strip_prefix(&format!("{module}::")) {
+                assert!(step.command.contains(&filter.into()), "{}", step.name);
+                selected.push(format!("{module} --skip={filter}"));
+            }
+        }
+
+        let mut skipped = Vec::new();
+        for step in remaining().iter().filter(|step| step.name != "helm") {
+            let arguments = step.command.iter().map(|argument| argument.to_str().unwrap());
+            let options = arguments.filter(|argument| argument.starts_with("--skip"));
+            skipped.extend(options.map(|option| format!("{} {option}", step.name)));
+        }
+
+        selected.sort();
+        skipped.sort();
+        assert_eq!(selected, skipped);
+    }
+
+    #[test]
+    fn quick_steps_run_on_any_distribution_and_skip_only_apaches_library() {
+        for step in quick() {
+            for need in in_dependency_order(step.needs.iter().copied()) {
+                assert!(need.is_portable(), "{}: {}", step.name, need.name);
+            }
+            assert!(step.skip_without.is_none_or(|need| need.name == APACHE_C_LIBRARY.name));
         }
     }
 }

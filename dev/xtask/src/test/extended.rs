@@ -1,16 +1,17 @@
-//! The steps that CI omits. The release check and the soak share them.
+//! The steps that CI omits. The release check and the soak share them, and test the shipped build.
 
 use std::fs;
 use std::path::Path;
 
-use super::black_box;
 use super::builds::{
     ARM64_BUILD, ARM64_STATIC_BUILD, ASSERTIONS_BUILD, GLIBC_BUILD, OPTIMISED_PREVIOUS_BUILD,
-    PREVIOUS_BUILD, STATIC_BUILD,
+    PREVIOUS_BUILD, SHIPPED_BUILD, STATIC_BUILD,
 };
 use super::checks::{DEBUG_BUILD, RELEASE_BUILD};
 use super::step::Step;
+use super::{black_box, quick};
 use crate::arch::Arch;
+use crate::build::SHIPPED;
 use crate::clients::target;
 use crate::prerequisites::{
     CLUSTER_HOST, HBASE, HELM, HUGE_PAGES, JAVA, JAVA_3_10, KAFKA, KDC, KILL, MICROMAMBA, NETWORK,
@@ -21,7 +22,7 @@ use crate::sysroot;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Suite {
-    /// Only the tests that CI ignores, and none that runs ZooKeeper alone.
+    /// The quick black-box steps, and the tests that CI ignores unless they run ZooKeeper alone.
     ReleaseCheck,
     /// All tests, because the soak lengthens those of CI too.
     Soak,
@@ -151,6 +152,9 @@ pub(super) fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
         let step = with_needs(black_box::ignored(name, module, filter), module);
         steps.push(PlannedStep { part, minutes, step });
     }
+    if suite == Suite::ReleaseCheck {
+        steps.extend(quick_steps());
+    }
     steps.extend(fault_matrix());
     steps.extend(with_assertions());
     steps.extend(under_qemu(root));
@@ -173,7 +177,19 @@ pub(super) fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
     steps.push(PlannedStep { part: 3, minutes: 22, step: kubernetes });
     steps.retain(|planned| suite == Suite::Soak || planned.part != SOAK_ONLY);
     steps.sort_by_key(|planned| planned.part);
-    steps
+    steps.into_iter().map(with_shipped_server).collect()
+}
+
+fn with_shipped_server(planned: PlannedStep) -> PlannedStep {
+    PlannedStep { step: black_box::with_server(planned.step, SHIPPED_BUILD, SHIPPED), ..planned }
+}
+
+/// Returns the steps that CI runs only on the debug server.
+fn quick_steps() -> impl Iterator<Item = PlannedStep> {
+    quick::steps().into_iter().map(|step| {
+        let name = format!("quick::{}", step.name);
+        PlannedStep { part: 1, minutes: 1, step: step.named(&name) }
+    })
 }
 
 /// Returns the step for all of a module's tests that have no separate step.
@@ -250,8 +266,7 @@ fn fault_matrix() -> impl Iterator<Item = PlannedStep> {
     (1..=MATRIX_STEPS).map(|number| {
         let step = Step::xtask(&format!("faults::{number}"), &["faults", "--part"])
             .args(&[format!("{number}/{MATRIX_STEPS}")])
-            .env("OXKEEPER_BIN", target().join("release/oxkeeper"))
-            .after(&[DEBUG_BUILD, RELEASE_BUILD, OPTIMISED_PREVIOUS_BUILD]);
+            .after(&[DEBUG_BUILD, SHIPPED_BUILD, OPTIMISED_PREVIOUS_BUILD]);
         PlannedStep { part: 4, minutes: 8, step }
     })
 }
@@ -273,7 +288,7 @@ fn with_assertions() -> impl Iterator<Item = PlannedStep> {
 /// Returns the steps that run the arm64 server, which qemu emulates.
 fn under_qemu(root: &Path) -> [PlannedStep; 2] {
     let binary = sysroot::target_directory(Arch("aarch64"))
-        .join("aarch64-unknown-linux-gnu/release/oxkeeper");
+        .join("aarch64-unknown-linux-gnu/shipped/oxkeeper");
     let emulated = |name, path, filter| {
         Step { after: vec![ARM64_BUILD], ..black_box::step(path) }
             .named(name)
@@ -287,8 +302,8 @@ fn under_qemu(root: &Path) -> [PlannedStep; 2] {
         // Not those with reloads, in which the server executes a binary.
         emulated("arm64 scripts", "protocol::scripts", "oxkeeper_matches_java39"),
         emulated("arm64 ensembles", "ensemble::mixed", kills)
-            .env("OXKEEPER_NATIVE", target().join("release/oxkeeper"))
-            .after(&[RELEASE_BUILD]),
+            .env("OXKEEPER_NATIVE", target().join("shipped/oxkeeper"))
+            .after(&[SHIPPED_BUILD]),
     ]
     .map(|step| PlannedStep { part: 3, minutes: 3, step })
 }
@@ -304,6 +319,17 @@ mod tests {
         let separate = SEPARATE_STEPS.iter().map(|(_, module, ..)| module);
         for module in MODULES.iter().map(|(module, ..)| module).chain(separate) {
             assert!(has_ignored_tests(&workspace(), module), "{module}");
+        }
+    }
+
+    #[test]
+    fn the_release_check_repeats_the_quick_steps_and_uses_no_release_build() {
+        let planned = steps(&workspace(), Suite::ReleaseCheck);
+        assert!(planned.iter().all(|planned| !planned.step.after.contains(&RELEASE_BUILD)));
+
+        for quick in quick::steps() {
+            let repeat = planned.iter().find(|planned| planned.step.command == quick.command);
+            assert!(repeat.expect(&quick.name).step.after.contains(&SHIPPED_BUILD));
         }
     }
 

@@ -5,6 +5,7 @@
 //! | `step` | what a step is |
 //! | `checks` | the steps of CI, and their order |
 //! | `black_box` | what each module of `compat-tests/tests` needs |
+//! | `quick` | the black-box tests of plain `cargo xtask test` |
 //! | `extended` | the steps that CI omits, shared by the release check and the soak |
 //! | `builds` | the builds that those steps need |
 //! | `release_check` | runs each of those steps once, resumably |
@@ -18,6 +19,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::prerequisites;
 use crate::process::execute;
 
 mod black_box;
@@ -28,18 +30,24 @@ mod failures;
 mod journal;
 pub(crate) mod libtest;
 mod process_group;
+mod quick;
 pub(crate) mod release_check;
 mod runner;
 pub(crate) mod soak;
 mod step;
 
-/// Runs `cargo xtask test [--list | --only STEP...]`; without options, all checks of CI.
+/// Runs `cargo xtask test [--remaining | --list | --only STEP...]`. Without options it runs the
+/// quick part of CI, and with `--remaining` the rest.
 ///
 /// # Errors
 /// The steps that failed, or an unknown step.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match arguments {
-        [] => runner::run(root, checks::all()),
+        [] => {
+            prerequisites::add_rust_components()?;
+            runner::run(root, checks::quick())
+        }
+        [option] if option == "--remaining" => runner::run(root, checks::remaining()),
         [option] if option == "--list" => {
             for step in checks::all() {
                 println!("{}", step.name);
@@ -49,7 +57,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         [option, names @ ..] if option == "--only" && !names.is_empty() => {
             runner::run(root, checks::only(names)?)
         }
-        _ => Err("usage: cargo xtask test [--list | --only STEP...]".to_owned()),
+        _ => Err("usage: cargo xtask test [--remaining | --list | --only STEP...]".to_owned()),
     }
 }
 

@@ -18,7 +18,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use super::failures;
 use super::libtest::Totals;
 use super::process_group::ProcessGroup;
-use super::step::{Lane, Step};
+use super::step::{Lane, Step, Tests};
 use crate::clients::target;
 use crate::prerequisites::{self, Prerequisite};
 
@@ -37,6 +37,7 @@ pub(super) fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
     let needs = prerequisites::in_dependency_order(
         steps.iter().flat_map(|step| step.needs.iter().copied()),
     );
+    prerequisites::check_installable(&needs)?;
     add_installation(&mut steps, &needs);
     let logs = target().join("steps");
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
@@ -210,12 +211,13 @@ impl<'a> RunningStep<'a> {
         let output = fs::read(&self.log).unwrap_or_default();
         let output = String::from_utf8_lossy(&output);
         let totals = Totals::parse(&output);
-        let ran_no_test = step.expects_tests && totals.passed == 0;
+        let ran_no_test = step.tests != Tests::Unchecked && totals.passed == 0;
+        let may_skip = step.tests == Tests::MayBeIgnored && totals.ignored > 0;
         let failure = match status {
             _ if !is_in_time => Some(format!("killed after {} s", step.timeout.as_secs())),
             Err(error) => Some(error.to_string()),
             Ok(status) if !status.success() => Some(status.to_string()),
-            Ok(_) if ran_no_test && totals.ignored == 0 => Some("no test ran".to_owned()),
+            Ok(_) if ran_no_test && !may_skip => Some("no test ran".to_owned()),
             Ok(_) => None,
         };
         let success = if ran_no_test { Outcome::Skipped } else { Outcome::Passed };
@@ -419,15 +421,16 @@ mod tests {
 
     #[test]
     fn a_test_step_is_ok_only_if_a_test_ran() {
-        for (summary, expected) in [
-            ("", "FAILED"),
-            ("test result: ok. 0 passed; 0 failed; 0 ignored;", "FAILED"),
-            ("test result: ok. 0 passed; 0 failed; 2 ignored;", "skipped"),
-            ("test result: ok. 10 passed; 0 failed; 2 ignored;", "ok"),
+        let only_ignored = "test result: ok. 0 passed; 0 failed; 2 ignored;";
+        for (tests, summary, expected) in [
+            (Tests::MayBeIgnored, "", "FAILED"),
+            (Tests::MayBeIgnored, "test result: ok. 0 passed; 0 failed; 0 ignored;", "FAILED"),
+            (Tests::MayBeIgnored, only_ignored, "skipped"),
+            (Tests::Required, only_ignored, "FAILED"),
+            (Tests::Required, "test result: ok. 10 passed; 0 failed; 2 ignored;", "ok"),
         ] {
             let fixture = Fixture::new();
-            let steps =
-                [Step { expects_tests: true, ..shell("step", &format!("echo '{summary}'")) }];
+            let steps = [Step { tests, ..shell("step", &format!("echo '{summary}'")) }];
             let path = fixture.directory.path();
             let ended = run_lanes(&steps, path, path, &fixture.is_interrupted);
             let report = report(&ended, Duration::ZERO, &[]);

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::builds::ARM64_BUILD;
 use super::extended::{self, Suite};
 use super::step::Step;
-use super::{checks, runner};
+use super::{black_box, checks, runner};
 use crate::arch::Arch;
 use crate::prerequisites::{ARM64, COMPILERS};
 use crate::stage::names_in;
@@ -148,6 +148,8 @@ fn arm64_unit_tests(root: &Path) -> Step {
         "arm64 unit tests",
         &["cargo", "test", "--no-fail-fast", "--tests", "--target", triple],
     )
+    .args(&["--workspace", "--exclude", black_box::PACKAGE])
+    .args(&["--exclude", "oxkeeper-bench", "--exclude", "xtask"])
     .args(&["--config", &format!("target.{triple}.runner = '{emulator}'"), "--"])
     .args(&skipped)
     .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Arch::ARM64.tool("gcc"))
@@ -160,7 +162,7 @@ mod tests {
     use super::*;
     use crate::clients::workspace;
     use crate::prerequisites::{HBASE, KAFKA};
-    use crate::test::black_box;
+    use crate::test::builds::SHIPPED_BUILD;
 
     #[test]
     fn parts_contain_every_step_once() {
@@ -201,7 +203,7 @@ mod tests {
         for (name, builds) in [
             ("source packages", &[][..]),
             ("arm64 scripts", &[ARM64_BUILD]),
-            ("arm64 ensembles", &[checks::RELEASE_BUILD, ARM64_BUILD]),
+            ("arm64 ensembles", &[SHIPPED_BUILD, ARM64_BUILD]),
         ] {
             let chosen = checks::select(steps(&workspace(), 1), &[name.to_owned()]);
             let chosen = checks::in_one_lane(chosen.unwrap());

@@ -22,6 +22,17 @@ pub(super) enum Lane {
     CpuBound,
 }
 
+/// What a step's output must say about tests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tests {
+    /// Only the exit code counts.
+    Unchecked,
+    /// The step fails if it selects no test, and is skipped if all its tests are ignored.
+    MayBeIgnored,
+    /// The step fails unless a test passes.
+    Required,
+}
+
 /// A command of a run.
 #[derive(Clone)]
 pub(super) struct Step {
@@ -39,8 +50,7 @@ pub(super) struct Step {
     pub runs_alone: bool,
     /// Whether other steps use what it makes, so that its failure ends the run.
     pub is_build: bool,
-    /// Whether it fails if it selects no test, and is skipped if all its tests are ignored.
-    pub expects_tests: bool,
+    pub tests: Tests,
     /// A prerequisite that not every machine can get. Without it the step is skipped.
     pub skip_without: Option<&'static Prerequisite>,
 }
@@ -57,7 +67,7 @@ impl Step {
             after: Vec::new(),
             runs_alone: false,
             is_build: false,
-            expects_tests: false,
+            tests: Tests::Unchecked,
             skip_without: None,
         }
     }
@@ -76,7 +86,7 @@ impl Step {
     }
 
     pub(super) fn expecting_tests(self) -> Self {
-        Self { expects_tests: true, ..self }
+        Self { tests: Tests::MayBeIgnored, ..self }
     }
 
     pub(super) fn named(self, name: &str) -> Self {

@@ -34,14 +34,7 @@ pub(super) fn current(
 
 /// Unpacks the previous release from the history, and runs its own `dist`.
 pub(super) fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
-    let sources = StagingDir(target().join("released").join(PREVIOUS_VERSION));
-    sources.directory("", 0o755)?;
-    let mut archive = Command::new("git");
-    archive.args(["archive", PREVIOUS_SOURCE, "--output"]).arg(sources.path("source.tar"));
-    execute(archive.current_dir(root))
-        .map_err(|reason| format!("{reason}; in a shallow clone, run `git fetch --unshallow`"))?;
-    // The files get the time of the commit, so a second run compiles nothing.
-    execute(Command::new("tar").args(["-xf", "source.tar"]).current_dir(&sources.0))?;
+    let sources = StagingDir(released::unpack(root, &target(), PREVIOUS_VERSION, PREVIOUS_SOURCE));
 
     let mut dist = cargo(&sources.0);
     dist.args(["xtask", "dist", "image", "--quick"]).env_remove("CARGO_TARGET_DIR");

@@ -1,0 +1,62 @@
+//! The black-box tests of plain `cargo xtask test`. They need neither root nor a package that only
+//! Debian has, and use the debug server, which the unit tests need anyway.
+
+use super::black_box;
+use super::checks::DEBUG_C_LIBRARY;
+use super::step::{Step, Tests};
+use crate::prerequisites::{
+    APACHE_C_LIBRARY, C_COMPILER, JAVA_CLIENT, JDK, PORCUPINE, Prerequisite,
+};
+
+/// The filter that selects a whole module.
+const ALL: &str = "";
+
+/// Each row is a step: the module, a text that the names of its tests contain, and what they need
+/// besides [`JDK`]. The rest of CI skips the same texts, so every test runs once.
+static CASES: &[(&str, &str, &[&Prerequisite])] = &[
+    ("protocol::scripts", ALL, &[]),
+    ("protocol::random_requests", ALL, &[]),
+    ("clients::third_party", "java_client_3_9", &[&JAVA_CLIENT]),
+    ("tools::cli", "match_zkcli", &[]),
+    ("clients::c_api", "c_api_behaves_the_same_on_both_servers", &[&C_COMPILER]),
+    ("clients::c_api", "static_libraries_export", &[&C_COMPILER]),
+    ("clients::c_api", "shared_libraries_export", &[&APACHE_C_LIBRARY]),
+    ("clients::c_api", "match_the_apache_headers", &[&APACHE_C_LIBRARY]),
+    ("clients::c_api", "with_both_libraries_and_both_servers", &[&APACHE_C_LIBRARY]),
+    ("security::secure_clients", "zkcli_authenticates_with_digest_md5_over_tls", &[]),
+    ("storage::crash_recovery", "kill_9_neither_loses_nor_repeats", &[]),
+    ("ensemble::mixed", "java39_led_by_oxkeeper_without_observer", &[&PORCUPINE]),
+    ("ensemble::mixed", "oxkeeper_led_by_java39_with_oxkeeper_observer", &[&PORCUPINE]),
+    ("availability::leader_kills", "oxkeeper_java39_led_by_oxkeeper", &[&PORCUPINE]),
+    ("deployment::reload", "reloading_a_standalone_server", &[]),
+];
+
+/// Returns a step for each row. The caller chooses the server.
+pub(super) fn steps() -> Vec<Step> {
+    let mut steps = Vec::new();
+    for &(module, filter, needs) in CASES {
+        let mut step = black_box::ci_step(module);
+        if filter != ALL {
+            step = step.named(&format!("{module}::{filter}")).args(&[filter]);
+        }
+
+        step.needs = [&[&JDK], needs].concat();
+        step.after.retain(|build| *build != DEBUG_C_LIBRARY);
+        step.skip_without = needs.iter().copied().find(|need| need.name == APACHE_C_LIBRARY.name);
+        step.tests = Tests::Required;
+        steps.push(step);
+    }
+    steps
+}
+
+/// Removes the tests of [`steps`] from a module's step. Returns `None` if they are the whole module.
+pub(super) fn remainder(mut step: Step) -> Option<Step> {
+    let name = step.name.clone();
+    for &(_, filter, _) in CASES.iter().filter(|(module, ..)| *module == name) {
+        if filter == ALL {
+            return None;
+        }
+        step = step.args(&[format!("--skip={filter}")]);
+    }
+    Some(step)
+}
