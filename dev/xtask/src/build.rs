@@ -234,6 +234,7 @@ mod tests {
         assert!(!expected.is_empty());
         assert_eq!(rows(SHIPPED), expected);
         assert_eq!(manifest.matches(r#"inherits = "release""#).count(), 1, "inherit `shipped`");
+        assert!(manifest.contains(r#"package.oxkeeper.strip = "symbols""#), "`small` must strip");
     }
 
     /// Otherwise CI, the benchmarks and `cargo run --release` would each compile the server again.
