@@ -1,7 +1,7 @@
 //! Process exit while other threads still use the GSSAPI library.
 //!
-//! Not every system has the library, so these tests are ignored. `cargo xtask test` installs it and
-//! runs the ignored tests with `kerberos` in their names.
+//! Not every system has the library, so these tests are ignored. CI installs it and runs the
+//! ignored tests with `kerberos` in their names.
 
 use oxkeeper_kerberos::{Initiator, Kerberos};
 use oxkeeper_sasl::KerberosLogin;
