@@ -63,7 +63,7 @@ fn shell(name: &str, script: &str) -> Step {
 fn a_failed_step_is_repeated_only_by_name_and_keeps_its_first_result() {
     let fixture = Fixture::new([
         (1, shell("build", "true").build()),
-        (1, shell("one", "ls fixed").after(&["build"])),
+        (1, shell("one", "LC_ALL=C ls fixed").after(&["build"])),
         (1, shell("two", "true").after(&["build"])),
     ]);
     let broken = fixture.commit("true");
