@@ -88,6 +88,8 @@ fn classes() -> &'static Path {
 fn java(class: &str) -> Command {
     let mut command = short_lived_java(Subject::Java39);
     command.args(["-Xmx256m", "-Dfile.encoding=UTF-8"]);
+    // From Java 24, Netty's use of `Unsafe` in `get -x` prints a warning.
+    command.arg("-Dio.netty.noUnsafe=true");
     command.arg(format!("-Dlogback.configurationFile={}", sources().join("logback.xml").display()));
     command.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), classes().display()));
     command.arg(class);

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::process::{execute, output};
+use crate::process::{execute, output, text};
 use crate::{capi, clients, secure_c};
 
 pub(crate) mod apt;
@@ -113,7 +113,7 @@ pub(crate) static ARM64: Prerequisite = Prerequisite {
 };
 /// A JDK, and the jars of the reference server, 3.9.6.
 pub(crate) static JDK: Prerequisite = Prerequisite {
-    fetch: fetch_reference,
+    fetch: || check_jdk().and_then(|()| fetch_reference()),
     ..Prerequisite::packages("jdk", &["default-jdk-headless", "maven"])
 };
 /// Both reference servers: 3.9.6, and Debian's 3.8.0 with its scripts.
@@ -368,6 +368,9 @@ static FOR_SOAK: &[&Prerequisite] = &[
     &KUBERNETES,
 ];
 
+/// Our shell repeats the messages of Java's exceptions, which older JDKs word differently.
+const MIN_JDK: u32 = 17;
+
 const FETCH_ATTEMPTS: u32 = 3;
 
 /// Directory of the reference server's jars below the target directory, where `compat-tests`
@@ -471,6 +474,20 @@ pub(crate) fn add_rust_components() -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn check_jdk() -> Result<(), String> {
+    let version = text(Command::new("javac").arg("-version"))?;
+    if is_supported_jdk(&version) {
+        return Ok(());
+    }
+    Err(format!("the tests need JDK {MIN_JDK} or newer in PATH, but found {version:?}"))
+}
+
+/// Reads a version such as `javac 17.0.15`.
+fn is_supported_jdk(version: &str) -> bool {
+    let major = version.split([' ', '.', '-']).find_map(|word| word.parse::<u32>().ok());
+    major.is_some_and(|major| major >= MIN_JDK)
 }
 
 /// Downloads the jars of the reference release.
@@ -621,6 +638,12 @@ mod tests {
             });
             assert_eq!((made, fetched), (attempts, result));
         }
+    }
+
+    #[test]
+    fn old_jdks_are_rejected() {
+        assert!(["javac 17.0.15", "javac 25", "javac 26-ea"].into_iter().all(is_supported_jdk));
+        assert!(!["javac 11.0.30", "javac 1.8.0_402", ""].into_iter().any(is_supported_jdk));
     }
 
     #[test]
