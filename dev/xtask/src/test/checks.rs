@@ -1,4 +1,4 @@
-//! The steps of CI, and the order that keeps two cores busy. CI runs [`quick`] and then
+//! The steps of CI, and the order that keeps two cores busy. CI runs [`quick()`] and then
 //! [`remaining`], each in three lanes:
 //!
 //! | | main lane | I/O-bound lane | CPU-bound lane, when idle |
@@ -121,7 +121,7 @@ fn quick_table() -> Vec<Step> {
     steps
 }
 
-/// After [`quick`], the first two builds have nothing to compile.
+/// After [`quick()`], the first two builds have nothing to compile.
 fn remaining_table() -> Vec<Step> {
     let mut steps = vec![
         debug_build(),
