@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 /// The suffix of temporary files.
 const TEMPORARY_SUFFIX: &str = ".oxkeeper-new";
@@ -125,8 +126,23 @@ impl DynamicFiles {
     }
 
     fn write_copy(&self) -> io::Result<()> {
+        let recorded_at = self.recorded_at();
         let text = self.copy.to_text();
-        write_atomically(&self.data, directory_of(&self.copy_file), MEMBERS, text.as_bytes())
+        write_atomically(&self.data, directory_of(&self.copy_file), MEMBERS, text.as_bytes())?;
+
+        // A failure is safe: an earlier edit then looks like an old file, and the server waits.
+        if let Some(time) = recorded_at {
+            let _ = File::open(&self.copy_file).and_then(|file| file.set_modified(time));
+        }
+        Ok(())
+    }
+
+    /// Returns when the active configuration was recorded, if the file already has it. The file
+    /// must keep that modification time, since the next start compares it with that of an edit.
+    fn recorded_at(&self) -> Option<SystemTime> {
+        let stored = read_recorded_membership(&self.copy_file).ok()??;
+        let is_unchanged = stored.configs().next() == self.copy.configs().next();
+        modified(&self.copy_file).filter(|_| is_unchanged)
     }
 
     /// Succeeds if the copy in the data directory (`copied`) or the files next to zoo.cfg
@@ -364,6 +380,15 @@ pub(super) fn read_recorded_membership(path: &Path) -> io::Result<Option<Members
     }
 }
 
+/// Returns whether `file` is known to have been modified after `other`.
+pub(super) fn is_newer(file: &Path, other: &Path) -> bool {
+    modified(file).zip(modified(other)).is_some_and(|(file, other)| file > other)
+}
+
+fn modified(file: &Path) -> Option<SystemTime> {
+    fs::metadata(file).and_then(|metadata| metadata.modified()).ok()
+}
+
 /// Whether this process may create files in a directory.
 pub(super) fn is_writable(directory: &Path) -> bool {
     rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_ok()
@@ -493,7 +518,7 @@ mod tests {
                 oxkeeper_store::RealDisk::shared(),
                 data.clone(),
                 Sid(1),
-                MembershipRecord::begin(Sid(1), files.clone(), next.cloned(), copy),
+                MembershipRecord::begin(Sid(1), files.clone(), next.cloned(), copy, false),
                 true,
             )
         };
@@ -556,7 +581,7 @@ mod tests {
                 oxkeeper_store::RealDisk::shared(),
                 data,
                 Sid(1),
-                MembershipRecord::begin(Sid(1), first.clone(), None, None),
+                MembershipRecord::begin(Sid(1), first.clone(), None, None, false),
                 true,
             );
             assert_eq!(
@@ -565,6 +590,30 @@ mod tests {
             );
         }
         let copy = read_recorded_membership(&directory.join(MembershipRecord::NAME)).unwrap();
-        assert_eq!(MembershipRecord::begin(Sid(1), first, None, copy).active, second);
+        assert_eq!(MembershipRecord::begin(Sid(1), first, None, copy, false).active, second);
+    }
+
+    #[test]
+    fn record_keeps_its_modification_time_until_another_configuration_is_active() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = |version| Config { version, ..Config::parse("server.1=a:1:2").unwrap() };
+        let mut files = DynamicFiles::new(
+            directory.path().join("zoo.cfg"),
+            oxkeeper_store::RealDisk::shared(),
+            directory.path().to_owned(),
+            Sid(1),
+            MembershipRecord::begin(Sid(1), config(1), None, None, false),
+            true,
+        );
+        files.activate(&config(2)).unwrap();
+        let record = directory.path().join(MembershipRecord::NAME);
+        File::open(&record).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+
+        for proposed in [2, 3, 3, 2] {
+            files.propose(&config(proposed)).unwrap();
+            assert_eq!(modified(&record), Some(SystemTime::UNIX_EPOCH), "{proposed}");
+        }
+        files.activate(&config(3)).unwrap();
+        assert!(modified(&record) > Some(SystemTime::UNIX_EPOCH));
     }
 }

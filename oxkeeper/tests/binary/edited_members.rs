@@ -80,6 +80,26 @@ fn a_dynamic_file_with_a_date_in_its_name_takes_effect() {
 }
 
 #[test]
+fn a_dynamic_file_from_before_the_record_is_not_an_edit() {
+    let mut ensemble = grown_ensemble();
+    let current = dynamic_file(&ensemble, 1).unwrap();
+    use_dynamic_file(&ensemble, "zoo.cfg.dynamic.5", &ensemble.server_lines(1));
+    let old = fs::File::open(ensemble.home(1).join("zoo.cfg.dynamic.5")).unwrap();
+    old.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
+
+    for _ in 0..2 {
+        ensemble.spawn(1);
+        let rest = ensemble.expect(1, "hlth", "but servers 2 and 3 are missing");
+        assert!(rest.contains(current.file_name().unwrap().to_str().unwrap()), "{rest}");
+        ensemble.kill_all();
+    }
+
+    ensemble.spawn(1);
+    ensemble.spawn(2);
+    ensemble.create(1, "/kept/rejoined");
+}
+
+#[test]
 fn reconfig_fails_while_the_file_name_gives_a_version_above_the_data() {
     let mut ensemble = grown_ensemble();
     let line = ensemble.server_lines(1);

@@ -100,7 +100,11 @@ impl Loader {
         });
 
         let had_client_port = files.members.get(&me).is_some_and(|line| line.client.is_some());
-        let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy);
+        let recorded_version =
+            copy.as_ref().and_then(|copy| copy.configs().next()).map_or(0, |it| it.version);
+        let is_newer =
+            self.dynamic_file.as_deref().is_some_and(|file| dynamic::is_newer(file, &path));
+        let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy, is_newer);
 
         if known.is_from_record {
             self.warn(format!(
@@ -110,11 +114,18 @@ impl Loader {
                 path.display(),
                 config_file.display()
             ));
-        }
-        if known.is_edited {
-            self.info(format!(
-                "The server list was edited; using it instead of the one in {}",
+        } else if known.is_edited {
+            self.warn(format!(
+                "The server list was edited; using it instead of the one in {}. If that was not \
+                 intended, stop this server: it could found a second ensemble",
                 path.display()
+            ));
+        } else if version < recorded_version {
+            self.warn(format!(
+                "{0} names an old dynamic file, with version {version:x}; the current version is \
+                 {recorded_version:x}. An election needs a quorum of both. Set dynamicConfigFile \
+                 to the current file, {0}.dynamic.{recorded_version:x}",
+                config_file.display()
             ));
         }
 
@@ -226,7 +237,7 @@ impl Loader {
         // `known_configs` is set only if reconfiguration is enabled. Otherwise the membership
         // record has not been read, and the configuration files alone decide.
         let known = self.known_configs.take().unwrap_or_else(|| {
-            MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None)
+            MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None, false)
         });
         Some(EnsembleConfig {
             my_id,

@@ -48,7 +48,8 @@ pub struct KnownConfigs {
     /// Whether the record was later than the files next to zoo.cfg.
     pub is_from_record: bool,
     /// Whether an operator has edited those files: the record does not recognise them, and they are
-    /// not later than it. They then override the configuration in `/zookeeper/config`.
+    /// neither later than it nor left over from before it. They then override the configuration in
+    /// `/zookeeper/config`.
     pub is_edited: bool,
 }
 
@@ -187,12 +188,20 @@ impl MembershipRecord {
 
     /// Determines the configurations at startup. `files` and `next` are the active and the proposed
     /// configuration in the files next to zoo.cfg, and `copy` is the record of an earlier run.
+    /// `are_files_newer` says that the active file was modified after that record's configuration
+    /// was recorded.
     ///
     /// If the record is later than the files and no longer lists this server, the server starts
     /// with the files as its active configuration, and the record's as the proposed one. It then
     /// needs a quorum of both. Otherwise removed servers with outdated files could form an ensemble
     /// of their own.
-    pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
+    pub fn begin(
+        me: Sid,
+        files: Config,
+        next: Option<Config>,
+        copy: Option<Self>,
+        are_files_newer: bool,
+    ) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
         let is_known = |copy: &Self| {
             copy.superseded.contains(&sum) || checksum_of(&copy.active.to_text()) == sum
@@ -210,9 +219,12 @@ impl MembershipRecord {
         let Some(mut copy) = copy.filter(is_known) else {
             // There is no record, or it does not recognise the files. Files with a higher version
             // come from a reconfiguration that the record has missed, under ZooKeeper or with a
-            // full disk. Any other unknown files were edited by the operator. Without a record,
-            // `None` compares as less than any version.
-            let is_edited = recorded_version >= Some(files.version);
+            // full disk. A lower version is either an edit under a name such as a date, or an old
+            // file from before the record, whose servers could found a second ensemble.
+            let is_edited = recorded_version.is_some_and(|recorded| {
+                let may_be_old = files.version != 0 && files.version < recorded;
+                if may_be_old { are_files_newer } else { files.version <= recorded }
+            });
             let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
 
             // A crash can leave the file of a proposal that has become active since. The edited
@@ -275,7 +287,7 @@ mod tests {
         copy: &MembershipRecord,
     ) -> (u64, Option<u64>, bool) {
         let copy = MembershipRecord::from_str(&copy.to_text()).unwrap();
-        let known = MembershipRecord::begin(Sid(me), files, next, Some(copy));
+        let known = MembershipRecord::begin(Sid(me), files, next, Some(copy), true);
         (known.active.version, known.last_seen.map(|config| config.version), known.is_from_record)
     }
 
@@ -326,9 +338,13 @@ mod tests {
             (config(0, &[1, 2]), false),
             (config(0x30, &[1, 2, 3, 4]), false),
         ] {
-            let known = MembershipRecord::begin(Sid(1), files.clone(), None, Some(copy.clone()));
+            let known =
+                MembershipRecord::begin(Sid(1), files.clone(), None, Some(copy.clone()), true);
             assert_eq!(known.is_edited, is_edited, "{files:?}");
-            assert!(!MembershipRecord::begin(Sid(1), files, None, None).is_edited, "no record");
+            assert!(
+                !MembershipRecord::begin(Sid(1), files, None, None, true).is_edited,
+                "no record"
+            );
         }
 
         // As in ZooKeeper, the file of a pending configuration still counts.
@@ -336,6 +352,16 @@ mod tests {
             |version| begin(1, config(0x11, &[1]), Some(config(version, &[1, 2])), &copy);
         assert_eq!(with_next(0x30), (0x11, Some(0x30), false));
         assert_eq!(with_next(0x20), (0x11, None, false));
+    }
+
+    #[test]
+    fn only_a_lower_nonzero_version_needs_a_newer_file_to_count_as_edited() {
+        let copy = MembershipRecord::new(config(0x20, &[1, 2, 3, 4, 5]));
+        for (version, is_edited) in [(0, true), (0x11, false), (0x20, true), (0x30, false)] {
+            let files = config(version, &[1, 2, 3]);
+            let known = MembershipRecord::begin(Sid(1), files, None, Some(copy.clone()), false);
+            assert_eq!(known.is_edited, is_edited, "{version:x}");
+        }
     }
 
     #[test]
@@ -359,6 +385,7 @@ mod tests {
                 files,
                 None,
                 Some(MembershipRecord::from_str(&copy.to_text()).unwrap()),
+                true,
             );
             assert_eq!(
                 known.copy.with_known_hosts(&known.active).members[&Sid(2)].addresses[0].host,
@@ -379,7 +406,7 @@ mod tests {
         for version in 1..500 {
             copy.activate(&config(version, &[1, 2]));
             if version % 50 == 0 {
-                copy = MembershipRecord::begin(Sid(1), first.clone(), None, Some(copy)).copy;
+                copy = MembershipRecord::begin(Sid(1), first.clone(), None, Some(copy), true).copy;
             }
         }
         assert_eq!(begin(1, first, None, &copy), (499, None, true));

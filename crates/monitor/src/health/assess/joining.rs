@@ -87,7 +87,8 @@ fn reasons_for_waiting(
     if drafts.is_empty() || pending.is_some() {
         let mut draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
         if let Some(message) = pending {
-            draft = DraftFinding::new(draft.kind, draft.severity, message, pending_config::REMEDY);
+            let remedy = pending_config::remedy(ensemble);
+            draft = DraftFinding::new(draft.kind, draft.severity, message, remedy);
         }
         let kind = if facts.service.is_read_only { Kind::ReadOnly } else { draft.kind };
         drafts.push(DraftFinding { kind, ..draft });

@@ -7,9 +7,23 @@ use super::members::presence;
 use crate::health::{EnsembleFacts, Facts, MemberState};
 use oxkeeper_zab::{JoinStep, Sid};
 
-pub(super) const REMEDY: &str = "start the missing servers. Only if they are permanently lost: \
-                                 shorten the server list as described in \
-                                 docs/runbooks/no-quorum.md";
+/// Returns what to do about the wait that [`describe_wait`] has found.
+pub(super) fn remedy(ensemble: &EnsembleFacts) -> String {
+    // After a start with an old dynamic file, the current configuration counts as pending.
+    let has_dynamic_file = ensemble.config.version != 0 && !ensemble.has_auto_reconfig;
+    let old_file_advice = match &ensemble.pending_config {
+        Some(pending) if has_dynamic_file => format!(
+            "If zoo.cfg names an old dynamic file, set dynamicConfigFile to the current one, \
+             zoo.cfg.dynamic.{:x}, and restart. ",
+            pending.version
+        ),
+        _ => String::new(),
+    };
+    format!(
+        "start the missing servers. {old_file_advice}Only if the servers are permanently lost: \
+         shorten the server list as described in docs/runbooks/no-quorum.md"
+    )
+}
 
 /// Returns what the election waits for, if a pending configuration has no quorum.
 pub(super) fn describe_wait(facts: &Facts, ensemble: &EnsembleFacts) -> Option<String> {
