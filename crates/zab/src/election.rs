@@ -15,6 +15,7 @@ mod decision;
 pub(crate) mod exclusions;
 mod leader_detector;
 mod original_vote;
+mod other_ensembles;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ use bytes::Bytes;
 use leader_detector::LeaderDetector;
 use log::{info, warn};
 use original_vote::OriginalVote;
+use other_ensembles::OtherEnsembles;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The intervals of an election.
@@ -69,12 +71,22 @@ pub struct Candidate {
 /// elected leader (`newcomer-waits`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VoterSummary {
-    /// A voter has offered a later history than the leader's since this server started.
+    /// A voter has offered a later history than the leader's since this server started, or there is
+    /// a `voter_in_later_epoch`.
     pub has_newer_voter: bool,
+    /// A voter that has a leader in a higher epoch than the one that the elected leader offered.
+    pub voter_in_later_epoch: Option<Sid>,
     /// Every voter has been heard in this election, none with a gap in its history.
     pub are_all_present: bool,
     /// The epoch that the leader offered.
     pub leader_epoch: i64,
+}
+
+impl VoterSummary {
+    /// Returns why the vote of a new server does not count.
+    pub(crate) fn obstacle(&self) -> Obstacle {
+        self.voter_in_later_epoch.map_or(Obstacle::Newcomer, Obstacle::VoterInLaterEpoch)
+    }
 }
 
 /// What an election asks for.
@@ -179,6 +191,7 @@ pub struct Election {
     supporters: BTreeSet<Sid>,
     /// The best offer of each voter since this server started: epoch and zxid.
     offers: BTreeMap<Sid, (i64, i64)>,
+    other_ensembles: OtherEnsembles,
     /// The voters that have sent a LOOKING notification in this election. The value is true if the
     /// voter's history has a gap.
     seen_voters: BTreeMap<Sid, bool>,
@@ -236,6 +249,7 @@ impl Election {
             decided_votes: BTreeMap::new(),
             supporters: BTreeSet::new(),
             offers: BTreeMap::new(),
+            other_ensembles: OtherEnsembles::default(),
             seen_voters: BTreeMap::new(),
             exclusions: Exclusions::new(me),
             waiting: VecDeque::new(),
@@ -386,8 +400,15 @@ impl Election {
             is_later && is_candidate(sid) && !self.exclusions.lacks_commits(*sid, offer.1)
         };
 
+        let voter_in_later_epoch = self
+            .other_ensembles
+            .voters_after(vote.peer_epoch)
+            .find(|sid| *sid != vote.leader && self.voters.contains(sid));
+
         VoterSummary {
-            has_newer_voter: self.offers.iter().any(has_newer_voter),
+            has_newer_voter: voter_in_later_epoch.is_some()
+                || self.offers.iter().any(has_newer_voter),
+            voter_in_later_epoch,
             are_all_present: self
                 .voters
                 .iter()
@@ -617,6 +638,7 @@ impl Election {
 
         self.original_vote.record_notification(from, &notification);
         self.exclusions.record_vote(from, &vote_of(&notification, 0));
+        self.other_ensembles.record(from, &notification, &self.voters);
         let is_looking = state == PeerState::Looking;
         if is_looking {
             // The vote of a server that leads or follows carries an outdated zxid.

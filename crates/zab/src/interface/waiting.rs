@@ -30,6 +30,9 @@ pub enum Obstacle {
     /// This server has a new data directory. Its vote does not count while a voter is missing,
     /// because that voter may have newer writes (`newcomer-waits`).
     Newcomer,
+    /// This server has a new data directory, and the given voter belongs to an ensemble in a later
+    /// epoch than the elected leader's (`newcomer-waits`).
+    VoterInLaterEpoch(Sid),
     /// This server has lost transactions, and has no vote (`gap-has-no-vote`).
     Gap,
     /// A quorum needs this other voter, whose vote does not count because that voter is new or has
@@ -81,9 +84,9 @@ impl Obstacle {
     #[must_use]
     pub fn member(self) -> Option<Sid> {
         match self {
-            // `Restored` names a member too, but that obstacle remains when the member stops, since
-            // its unrestored data still exists. So the member is not returned.
-            Self::Newcomer | Self::Gap | Self::Restored { .. } => None,
+            // The last two name a member too, but they remain when that member stops, since its
+            // data still exists. So the member is not returned.
+            Self::Newcomer | Self::Gap | Self::VoterInLaterEpoch(_) | Self::Restored { .. } => None,
             Self::VoteUncounted(sid)
             | Self::LeaderLacksCommits { leader: sid, .. }
             | Self::AcceptedLaterEpoch { leader: sid, .. }
@@ -100,6 +103,10 @@ impl Obstacle {
             Self::Newcomer => "this server's vote does not count yet: its data directory is new, \
                  and a missing voter may have newer writes"
                 .to_owned(),
+            Self::VoterInLaterEpoch(sid) => format!(
+                "this server's vote does not count: its data directory is new, and server {sid} \
+                 already belongs to an ensemble in a later epoch"
+            ),
             Self::Gap => "this server has lost transactions, so it cannot vote and waits for the \
                  others to elect a leader"
                 .to_owned(),
@@ -148,6 +155,11 @@ impl Obstacle {
             Self::Newcomer => format!(
                 "start the missing voter. Only if it is permanently lost: {INITIALIZE}, and \
                  restart this server"
+            ),
+            Self::VoterInLaterEpoch(sid) => format!(
+                "compare the server list (the server.N lines) of this server with that of server \
+                 {sid}. To join its ensemble, list all of its voters and start them. To found \
+                 another ensemble, remove server {sid} from the list. Then restart this server"
             ),
             Self::Gap => format!(
                 "restore the files (is the disk of dataLogDir mounted?), or start all other \

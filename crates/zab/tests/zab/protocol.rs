@@ -1520,6 +1520,49 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
 }
 
 #[test]
+fn a_new_server_founds_no_ensemble_beside_a_voter_in_a_later_epoch() {
+    use PeerState::{Following, Leading, Looking, Observing};
+
+    // The notifications of server 2: its state, its leader and its epoch. Server 7 is not listed.
+    let cases: [(&[(PeerState, i64, i64)], bool); 8] = [
+        (&[(Leading, 2, 1)], false),
+        (&[(Following, 7, 1)], false),
+        (&[(Following, 3, 1)], false),
+        (&[(Observing, 7, 1)], false),
+        (&[(Following, 7, 1), (Looking, 7, 1)], false),
+        // It takes part in the same first start, or was emptied.
+        (&[(Following, 3, 0)], true),
+        (&[(Following, 7, 1), (Looking, 2, 0)], true),
+        (&[(Following, 7, 1), (Looking, 3, 0)], true),
+    ];
+    for (notifications, counts) in cases {
+        for is_allowed_by_operator in [false, true] {
+            let standing = Standing::New;
+            let durable = DurableState { standing, is_allowed_by_operator, ..Default::default() };
+            let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
+            for (state, leader, epoch) in notifications {
+                server.notification(2, *state, *leader, Zxid::ZERO, *epoch);
+            }
+            server.notification(3, Looking, 3, Zxid::ZERO, 0);
+            server.sleep();
+            server.link_up();
+            server.leader_sends(leader_info(1));
+
+            let mut answer = server.done();
+            if answer.is_empty() {
+                answer = server.sleep();
+            }
+            let expected = if counts { "ACKEPOCH 0:0 0" } else { "ACKEPOCH 0:0 -1" };
+            assert_eq!(answer, [expected], "{notifications:?} {is_allowed_by_operator}");
+
+            let obstacle = server.peer.waiting(server.now_ms).and_then(|it| it.obstacle);
+            let expected = (!counts).then_some(oxkeeper_zab::Obstacle::VoterInLaterEpoch(Sid(2)));
+            assert_eq!(obstacle, expected, "{notifications:?}");
+        }
+    }
+}
+
+#[test]
 fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
     let new = DurableState { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {

@@ -111,7 +111,7 @@ fn lapsed_lease(ensemble: &EnsembleFacts) -> Option<DraftFinding> {
 
 fn kind_of(obstacle: Obstacle) -> Kind {
     match obstacle {
-        Obstacle::Newcomer => Kind::VoteWaits,
+        Obstacle::Newcomer | Obstacle::VoterInLaterEpoch(_) => Kind::VoteWaits,
         Obstacle::Gap => Kind::HistoryGap,
         Obstacle::VoteUncounted(_) => Kind::VoteUncounted,
         Obstacle::LeaderLacksCommits { .. } => Kind::HistoryDiffers,

@@ -242,7 +242,7 @@ impl Following {
         if promise_counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.epochs.current());
         } else if now_ms >= until_ms {
-            shared.report_obstacle(Obstacle::Newcomer);
+            shared.report_obstacle(shared.voter_summary.obstacle());
             self.acknowledge_epoch(shared, -1);
         }
         Ok(())

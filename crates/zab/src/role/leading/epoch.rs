@@ -226,7 +226,7 @@ impl Leading {
             return None;
         }
         if !self.is_own_counted(shared) {
-            return Some(Obstacle::Newcomer);
+            return Some(shared.voter_summary.obstacle());
         }
 
         // A member also answers with -1 if it had promised this epoch before.
