@@ -39,8 +39,14 @@ impl ConnectQueue {
 }
 
 impl Front {
-    /// Defers a connect request until there is a leader. Only then can the client's last seen zxid
-    /// be checked.
+    /// Returns whether this member has a leader, but has not applied all of its history yet. A
+    /// standalone server has epoch 0, and no such history.
+    pub(super) fn is_applying_history(&self) -> bool {
+        matches!(self.service, Service::Full { epoch } if epoch > 0) && !self.connect_queue.is_open
+    }
+
+    /// Defers a connect request until a leader's history is applied. Only then can the client's
+    /// last seen zxid be checked.
     pub(super) fn wait_for_leader(&mut self, slot: u32, time_out: i32, request: &[u8]) -> Flow {
         let id = self.id(slot);
         let timeout_ms = self.negotiate_timeout(time_out);

@@ -75,7 +75,10 @@ impl Front {
             }
             return Flow::Drop;
         }
-        if matches!(self.service, Service::Waiting | Service::Kept) || admission == Admission::Waits
+        let is_ahead = Zxid(request.last_zxid_seen) > context.tree.last_zxid();
+        if matches!(self.service, Service::Waiting | Service::Kept)
+            || admission == Admission::Waits
+            || (is_ahead && self.is_applying_history())
         {
             return self.wait_for_leader(context.slot, request.time_out, bytes);
         }
@@ -177,7 +180,7 @@ impl Front {
 
     /// Returns the zxid up to which this server has every transaction of the ensemble.
     ///
-    /// After synchronisation, that is at least the start of the leader's epoch, which a ZooKeeper
+    /// Once the leader's history is applied, that is at least the start of the leader's epoch, which a ZooKeeper
     /// leader also compares with. No other member has a transaction between `last_zxid` and that
     /// start, so a client that was refused for one would retry until the epoch's first write.
     fn synchronised_through(&self, last_zxid: Zxid) -> Zxid {

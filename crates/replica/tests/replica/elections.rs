@@ -394,3 +394,30 @@ fn zxids_up_to_the_start_of_an_epoch_without_transactions_are_not_ahead_of_the_s
         }
     }
 }
+
+#[test]
+fn a_joining_member_admits_a_client_only_after_applying_what_it_has_seen() {
+    let mut world = Ensemble::with([0; 3], LocalSessions::Upgraded);
+    let (leader, [lagging, other]) = (world.leader(), world.followers());
+    let (lagging, other) = (lagging.min(other), lagging.max(other));
+    let writer = world.client(leader, 30_000);
+    world.pause(lagging);
+    world.send(writer, &create(1, "/x", 0));
+    let seen = world.members[other].tree.last_zxid().0;
+
+    world.reset_links(lagging);
+    world.kill(leader);
+    world.set_applier_busy(lagging, true);
+    world.resume(lagging, None);
+    world.wait_for_leader_after(leader);
+    assert!(world.members[lagging].tree.get("/x").is_none());
+
+    let reader = world.connect_having_seen(lagging, 30_000, SessionId::NONE, seen);
+    let foreign = world.connect_having_seen(lagging, 30_000, SessionId::NONE, 9 << 32);
+    assert_eq!(world.connect_response(reader), None);
+
+    world.set_applier_busy(lagging, false);
+    assert!(world.members[lagging].tree.get("/x").is_some());
+    assert!(world.connect_response(reader).is_some());
+    assert!(world.is_closed(foreign) && !world.is_closed(reader));
+}

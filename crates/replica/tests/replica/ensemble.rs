@@ -73,6 +73,8 @@ pub(crate) struct Member {
     pub is_log_stalled: bool,
     /// Whether its front leaves the inbox alone.
     is_front_busy: bool,
+    /// Whether its commits wait, as behind a long DIFF.
+    is_applier_busy: bool,
     unsynced: Vec<Input>,
     /// The zxids in its log.
     pub logged: Vec<Zxid>,
@@ -422,6 +424,9 @@ impl Ensemble {
 
     fn apply(&mut self, at: usize) {
         let now = self.now(at);
+        if let Member { is_applier_busy: true, front, tree, sockets, .. } = &mut self.members[at] {
+            return front.drain(now, tree, sockets);
+        }
         let Member { tree, shared, schemes, commits, front, sockets, is_front_busy, .. } =
             &mut self.members[at];
         if commits.is_empty()
@@ -448,6 +453,12 @@ impl Ensemble {
     /// Lets a front ignore its inbox, or handle it again.
     pub(crate) fn set_front_busy(&mut self, at: usize, is_busy: bool) {
         self.members[at].is_front_busy = is_busy;
+        self.apply(at);
+    }
+
+    /// Lets the commits of a member wait, or applies them again.
+    pub(crate) fn set_applier_busy(&mut self, at: usize, is_busy: bool) {
+        self.members[at].is_applier_busy = is_busy;
         self.apply(at);
     }
 
@@ -605,6 +616,7 @@ fn member(
         queued_inputs: VecDeque::new(),
         is_log_stalled: false,
         is_front_busy: false,
+        is_applier_busy: false,
         unsynced: Vec::new(),
         logged: Vec::new(),
         payloads: Vec::new(),
