@@ -39,6 +39,8 @@ pub struct Store {
     verified_snapshots: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
     own_snapshots: BTreeSet<(String, u64)>,
+    /// The last snapshot that this process has written, or received from a leader.
+    written_snapshot: Option<Zxid>,
     /// What recovery has found in the snapshots and logs at startup.
     findings: StartupFindings,
     /// The logs as they were at startup.
@@ -120,6 +122,15 @@ impl Store {
     /// Returns the zxid of [`Store::newest_own_snapshot`].
     pub fn newest_own_zxid(&self) -> io::Result<Option<Zxid>> {
         Ok(self.newest_own_file()?.map(|(zxid, _)| zxid))
+    }
+
+    /// Returns whether the newest snapshot and the newest log have all transactions through
+    /// `last_zxid`, and will get the later ones. A closed log gets none, so it does not count.
+    pub fn are_newest_files_complete(&self, last_zxid: Zxid) -> bool {
+        let base = self.inventory.base_zxid();
+        let is_continued =
+            matches!(&self.inventory.logs.needed_after(base)[..], [log] if log.is_open());
+        base == last_zxid || (self.written_snapshot == Some(base) && is_continued)
     }
 
     fn newest_own_file(&self) -> io::Result<Option<(Zxid, Entry)>> {

@@ -1,9 +1,10 @@
 //! A background thread that checks the data files and directories, retries a failed snapshot, and
 //! persists the last committed zxid and the durable end of the log. It runs every 10 s, and
-//! whenever the server starts serving.
+//! whenever the server starts serving. Between these rounds it starts a new leader's snapshot.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
 use crate::disk::last_committed;
+use crate::disk::leader_snapshot::LeaderSnapshot;
 use crate::disk::write_probe;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -12,7 +13,9 @@ use oxkeeper_monitor::health::DiskWrite;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_MS: u64 = 10_000;
+/// The pause before the next attempt to start a leader's snapshot that is overdue.
+const RETRY_MS: u64 = 200;
 /// The durable end of the log is recorded again once the log has grown by this much. After a crash,
 /// startup rewrites the log from the recorded end on, and rewriting this much takes only about as
 /// long as one fsync.
@@ -30,9 +33,10 @@ pub(crate) fn run(
     let mut recorded = None;
     // Whether the previous round postponed recording the last committed zxid.
     let mut is_deferred = false;
+    let mut leader_snapshot = LeaderSnapshot::default();
 
     loop {
-        let is_periodic = match requests.recv_timeout(INTERVAL) {
+        let is_periodic = match wait(dispatcher, files, requests, &mut leader_snapshot) {
             Ok(()) => false,
             Err(RecvTimeoutError::Timeout) => true,
             Err(RecvTimeoutError::Disconnected) => return,
@@ -65,6 +69,30 @@ pub(crate) fn run(
         durable_end.record(MAX_UNRECORDED_BYTES);
         writes.record(DiskWrite::Probe, &write_probe::run(&dispatcher.services));
         writes.set_writing_since(None);
+    }
+}
+
+/// Waits for a request or the next periodic round, and starts a leader's snapshot meanwhile.
+fn wait(
+    dispatcher: &Dispatcher,
+    files: &SharedIntegrityChecker,
+    requests: &Receiver<()>,
+    leader_snapshot: &mut LeaderSnapshot,
+) -> Result<(), RecvTimeoutError> {
+    let round_ms = clock::now_ms() + INTERVAL_MS;
+    loop {
+        let now_ms = clock::now_ms();
+        // A reload holds the lock, and takes a snapshot itself if it needs one.
+        if let Ok(files) = files.try_lock() {
+            leader_snapshot.poll(dispatcher, files.snapshots(), now_ms);
+        }
+
+        let due_ms = leader_snapshot.due_ms(dispatcher);
+        let wake_ms = due_ms.map_or(round_ms, |ms| ms.max(now_ms + RETRY_MS).min(round_ms));
+        match requests.recv_timeout(Duration::from_millis(wake_ms.saturating_sub(now_ms))) {
+            Err(RecvTimeoutError::Timeout) if wake_ms < round_ms => {}
+            outcome => return outcome,
+        }
     }
 }
 

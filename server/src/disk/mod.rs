@@ -5,6 +5,7 @@
 pub(crate) mod data_file_monitor;
 pub(crate) mod integrity;
 pub(crate) mod last_committed;
+mod leader_snapshot;
 pub(crate) mod locks;
 mod pacing;
 pub(crate) mod purge;

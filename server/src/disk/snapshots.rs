@@ -34,8 +34,8 @@ const READ_THROTTLE_PERCENT: [u32; 3] = [800, 400, 100];
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause before a retry is at least this multiple of the failed attempt's duration.
 const RETRY_PAUSE_FACTOR: u64 = 10;
-/// The free space that a retry leaves for the transaction log.
-const RETRY_LOG_SPACE_BYTES: u64 = 4 << 20;
+/// The free space that a retry, or a new leader's snapshot, leaves for the transaction log.
+pub(super) const MIN_LOG_SPACE_BYTES: u64 = 4 << 20;
 
 /// The zxid and the path of a snapshot.
 pub(crate) type WrittenSnapshot = (Zxid, PathBuf);
@@ -118,6 +118,7 @@ impl SnapshotRequests {
             return false;
         }
 
+        self.state.urgency.store(0, Ordering::Relaxed);
         let job = Job { log_space_bytes: Some(log_space_bytes), ..Job::begin(&mut tree, None) };
         drop(tree);
         self.submit(job);
@@ -129,7 +130,7 @@ impl SnapshotRequests {
     pub(crate) fn retry_failed(&self, dispatcher: &Dispatcher) {
         let has_failed = dispatcher.services.health.disk_writes.is_failing(DiskWrite::Snapshot);
         if has_failed && clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
-            self.begin_optional(dispatcher, RETRY_LOG_SPACE_BYTES);
+            self.begin_optional(dispatcher, MIN_LOG_SPACE_BYTES);
         }
     }
 

@@ -80,6 +80,7 @@ impl Store {
             .map(|entry| (entry.name, entry.size))
             .collect();
         let base = self.own_snapshots.first().map(|(name, _)| name.clone());
+        self.written_snapshot = base.as_deref().and_then(names::snapshot_zxid);
         self.take_inventory(base.as_deref())?;
 
         let newest = self.logs()?.pop().map(|(first, _)| first);

@@ -179,6 +179,7 @@ impl Store {
             directories: directories.clone(),
             verified_snapshots: BTreeMap::new(),
             own_snapshots: BTreeSet::new(),
+            written_snapshot: None,
             findings,
             logged,
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))

@@ -33,6 +33,7 @@ impl Store {
     pub fn mark_verified(&mut self, file: &snapshot::SnapshotFile) {
         self.verified_snapshots.insert((file.name.clone(), file.size_bytes), Some(true));
         self.own_snapshots.insert((file.name.clone(), file.size_bytes));
+        self.written_snapshot = Some(file.zxid);
         self.set_base_snapshot(&file.name);
     }
 

@@ -1,0 +1,78 @@
+//! Takes a snapshot soon after this server has become the leader. ZooKeeper's leader takes one
+//! before it serves, and procedures that copy only its newest snapshot and log rely on that.
+
+use crate::disk::snapshots::{MIN_LOG_SPACE_BYTES, SnapshotRequests};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_kernel::resources::{self, ResourceUsage};
+use oxkeeper_monitor::health::{Limit, Usage};
+
+/// How long the server leads first, so that the snapshot does not slow down the failover, and a
+/// series of elections causes only one.
+const DELAY_MS: u64 = 5_000;
+/// The bytes of a znode in a snapshot, apart from its path and data.
+const ZNODE_OVERHEAD_BYTES: u64 = 76;
+
+#[derive(Default)]
+pub(super) struct LeaderSnapshot {
+    /// The due time of the last snapshot that was started or skipped.
+    handled_ms: Option<u64>,
+}
+
+impl LeaderSnapshot {
+    /// Returns when the snapshot is due; `None` unless this server leads and still has to decide.
+    pub(super) fn due_ms(&self, dispatcher: &Dispatcher) -> Option<u64> {
+        let services = &dispatcher.services;
+        // The status changes after the time does, so it is read first.
+        let leads = services.status.get().leads_ensemble();
+        let (since_ms, _) = services.health.service_history();
+        Some(since_ms + DELAY_MS).filter(|due_ms| leads && self.handled_ms != Some(*due_ms))
+    }
+
+    /// Starts or skips the snapshot if it is due. It stays due while another one is running.
+    pub(super) fn poll(
+        &mut self,
+        dispatcher: &Dispatcher,
+        snapshots: &SnapshotRequests,
+        now_ms: u64,
+    ) {
+        let Some(due_ms) = self.due_ms(dispatcher).filter(|due_ms| *due_ms <= now_ms) else {
+            return;
+        };
+        if snapshots.is_running() {
+            return;
+        }
+
+        let last_zxid = dispatcher.tree().last_zxid();
+        if unpoisoned(dispatcher.services.store.lock()).are_newest_files_complete(last_zxid) {
+            info!("The new leader needs no snapshot: the newest snapshot and log have all data");
+        } else if would_fill_disk(dispatcher) {
+            warn!(
+                "The new leader skips its snapshot, because the disk of dataDir would be nearly \
+                 full. A copy of the data needs the older transaction logs too"
+            );
+        } else if !snapshots.begin_optional(dispatcher, MIN_LOG_SPACE_BYTES) {
+            return;
+        }
+        self.handled_ms = Some(due_ms);
+    }
+}
+
+/// Returns whether the health check `disk-low` would fail after an uncompressed snapshot.
+fn would_fill_disk(dispatcher: &Dispatcher) -> bool {
+    let tree = dispatcher.tree();
+    let snapshot_bytes = tree.approximate_data_size().unsigned_abs()
+        + tree.node_count() as u64 * ZNODE_OVERHEAD_BYTES;
+    drop(tree);
+
+    let services = &dispatcher.services;
+    let directory = services.data.current_path(&services.config.snap_dir());
+    let Some(ResourceUsage { used, max }) = resources::disk(&directory).and_then(|it| it.bytes)
+    else {
+        return false;
+    };
+    let used = used.saturating_add(snapshot_bytes);
+    Usage { limit: Limit::Disk, subject: String::new(), is_visible: true, used, max }
+        .is_near_limit()
+}
