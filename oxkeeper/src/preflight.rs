@@ -4,6 +4,7 @@
 mod admin_server;
 mod clickhouse;
 mod data_files;
+mod digests;
 mod hbase_site;
 mod java_only;
 mod limits;
@@ -184,7 +185,10 @@ fn check_startup(
         let trusts_logs = config.is_none_or(|config| config.storage.trust_empty_snapshot);
         data_files::check_first_snapshot(report, data_dirs, trusts_logs);
         let is_running = running.is_some() || data_files::is_in_use(data_dirs);
-        data_files::check_files(report, data_dirs, is_running)?;
+        let base = data_files::check_files(report, data_dirs, is_running)?;
+        if let Some(base) = base.filter(|_| config.is_some_and(|it| it.nodes.digest_enabled)) {
+            digests::check(report, data_dirs, base, is_running);
+        }
         if let Some(warning) = clickhouse::warning(data_dirs) {
             report.warn(&warning);
         }

@@ -18,6 +18,8 @@ pub enum Request {
     Serving,
     /// Returns the member's time, as a bare number of milliseconds since 1970.
     Time,
+    /// Returns the fingerprint of the member's session secret, as a bare number.
+    SecretFingerprint,
     Heaviest(Heaviest),
     Client(Client),
     Lock(Lock),

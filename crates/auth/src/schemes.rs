@@ -191,6 +191,12 @@ impl Schemes {
             .map_or_else(|| session.password(), |secret| secret.password(session))
     }
 
+    /// Returns a number that differs between servers whose session passwords differ. It is half of
+    /// the password of an id that no session has, so it reveals less than any client learns.
+    pub fn secret_fingerprint(&self) -> u64 {
+        (u128::from_be_bytes(self.session_password(SessionId::NONE)) >> 64) as u64
+    }
+
     /// Returns the length of the longest transaction.
     pub fn max_length_bytes(&self) -> usize {
         self.max_length_bytes

@@ -61,6 +61,8 @@ pub struct Restored {
     pub transactions: u64,
     /// Number of these whose digest matches.
     pub digests_matched: u64,
+    /// The zxid of a digest mismatch that was ignored.
+    pub mismatch: Option<Zxid>,
     /// Whether the last digest differs, and a JVM's charset may be the cause.
     pub is_unverified: bool,
     /// Messages for the operator.
@@ -327,6 +329,7 @@ fn restore_from(
         snapshot: file.name.clone(),
         transactions: 0,
         digests_matched: 0,
+        mismatch: None,
         is_unverified,
         notes: Vec::new(),
         skipped: None,
@@ -400,6 +403,7 @@ fn report_digests(
                 &restored.notes,
             )));
         }
+        restored.mismatch = Some(zxid);
         restored.notes.push(reason);
     }
 

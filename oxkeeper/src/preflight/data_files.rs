@@ -127,12 +127,12 @@ pub(super) fn is_in_use(data_dirs: &Directories) -> bool {
 }
 
 /// Verifies the newest usable snapshot and all transaction logs. A corrupt log is only a warning if
-/// recovery does not need it.
+/// recovery does not need it. Returns the zxid of that snapshot.
 pub(super) fn check_files(
     report: &mut Report,
     data_dirs: &Directories,
     is_running: bool,
-) -> Result<(), Failure> {
+) -> Result<Option<Zxid>, Failure> {
     let base = check_snapshots(report, data_dirs, is_running)?;
     let logs = data_dirs.logs();
     let entries = RealDisk.list(&logs).unwrap_or_default();
@@ -157,7 +157,7 @@ pub(super) fn check_files(
             }
         }
     }
-    Ok(())
+    Ok(base)
 }
 
 /// Checks the newest complete snapshot, which a start would load, and returns its zxid.

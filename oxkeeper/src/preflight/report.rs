@@ -16,6 +16,11 @@ impl Report {
         say!("ok       {message}");
     }
 
+    /// Reports a check that was left out, and needs no action.
+    pub(crate) fn note(&self, message: &str) {
+        say!("note     {message}");
+    }
+
     pub(crate) fn warn(&self, message: &str) {
         // It may quote the command line of another user's process.
         say!("warning  {}", Escaped::new(message, Notation::Rust));

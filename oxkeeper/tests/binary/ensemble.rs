@@ -65,6 +65,10 @@ impl Ensemble {
             .collect()
     }
 
+    pub(crate) fn kill(&mut self, id: usize) {
+        self.running.remove(&id);
+    }
+
     pub(crate) fn kill_all(&mut self) {
         self.running.clear();
     }

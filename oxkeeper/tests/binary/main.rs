@@ -3,6 +3,7 @@
 mod admin_authorization;
 mod certs;
 mod command_line;
+mod data_copies;
 mod diagnostics;
 mod edited_members;
 mod ensemble;

@@ -110,3 +110,30 @@ fn a_new_ensemble_can_be_backed_up_before_its_first_write() {
     let output = backup.current_dir(&ensemble.directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn health_reports_a_differing_session_secret_until_it_is_corrected() {
+    const SECRET: &str = "0123456789abcdef";
+    let mut ensemble = Ensemble::new();
+    let mut start = |id: usize, ending: &str| {
+        ensemble.configure(id, 3, "oxkeeper.session.secretFile=secret");
+        std::fs::write(ensemble.home(id).join("secret"), format!("{SECRET}{ending}")).unwrap();
+        ensemble.spawn(id);
+    };
+    start(1, "\n");
+    start(2, "\r\n");
+    start(3, "\n\n");
+
+    ensemble.expect(3, "hlth", "server 2 has another session secret");
+    let rest = ensemble.expect(1, "hlth", "server 3 has another session secret");
+    assert!(!rest.contains("server 2 has another"), "{rest}");
+
+    ensemble.kill(3);
+    std::fs::write(ensemble.home(3).join("secret"), SECRET).unwrap();
+    ensemble.spawn(3);
+    ensemble.expect(3, "srvr", "Mode: ");
+    oxkeeper_testkit::wait_for("the end of the warning", || {
+        let health = ensemble.expect(1, "hlth", "verdict");
+        (!health.contains("member-differs")).then_some(())
+    });
+}

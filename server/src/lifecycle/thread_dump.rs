@@ -47,7 +47,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Heartbeats", "exchanges heartbeats and votes with the other servers"),
     ("LearnerHandler", "syncs a follower or observer"),
     ("AdminRpcRequest", "handles the CLI commands who, disconnect and endsession"),
-    ("PeerChecks", "compares the clock and the quorum TLS setting with other servers"),
+    ("PeerChecks", "compares the clock, quorum TLS and the session secret with other servers"),
     ("AdminRpcPeers", "answers other servers' queries about local clients"),
     ("AdminRpcAuthors", "searches the session log for other servers' consoles"),
     ("EndSession", "closes sessions for the endsession command"),

@@ -37,7 +37,7 @@ use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};
 use refused_clients::RefusedClients;
 use replaced_data::Replacements;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -92,6 +92,7 @@ pub(crate) struct HealthObservations {
     clock: Mutex<ClockLog>,
     learner_lags: Mutex<LagTracker>,
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
+    differing_secrets: Mutex<BTreeSet<Sid>>,
     /// The number of SASL authentications that failed because there is no JAAS section for clients.
     sasl_without_jaas: AtomicU64,
     /// How long each health check has been failing.
@@ -143,6 +144,7 @@ impl HealthObservations {
             clock: Mutex::default(),
             learner_lags: Mutex::default(),
             tls_mismatches: Mutex::default(),
+            differing_secrets: Mutex::default(),
             sasl_without_jaas: AtomicU64::new(0),
             history: Mutex::default(),
             resolved_config: Mutex::default(),
@@ -188,6 +190,7 @@ impl HealthObservations {
             learner_lags,
             own_lag,
             tls_mismatches,
+            differing_secrets: unpoisoned(self.differing_secrets.lock()).clone(),
             joining_servers: peer.joining_servers().clone(),
             sync_failures: peer.sync_failures().clone(),
             first_incompatible_txn: peer.first_incompatible_txn(),
@@ -264,6 +267,10 @@ impl HealthObservations {
 
     pub(crate) fn set_tls_mismatches(&self, mismatches: BTreeMap<Sid, TlsMismatch>) {
         *unpoisoned(self.tls_mismatches.lock()) = mismatches;
+    }
+
+    pub(crate) fn set_differing_secrets(&self, members: BTreeSet<Sid>) {
+        *unpoisoned(self.differing_secrets.lock()) = members;
     }
 
     pub(crate) fn sasl_without_jaas(&self) -> u64 {

@@ -77,6 +77,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         file_corruption: observations.file_corruption(),
         directory_problem: observations.directory_problem(),
         disk_errors: observations.disk_writes.errors(),
+        digest_mismatch: observations.replacements.mismatch(),
         replaced_data: observations.replacements.last(),
         connection_limits: observations
             .refused_connections

@@ -1,5 +1,8 @@
-//! Asks other members for what the health checks cannot observe locally: the leader's time, and
-//! whether voters use quorum TLS. A healthy server sends nothing.
+//! Asks other members for what the health checks cannot observe locally: the leader's time,
+//! whether voters use quorum TLS, and their session secrets. A healthy server without such a secret
+//! sends nothing.
+
+mod secrets;
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::peers::election::rpc::PeerRpc;
@@ -11,6 +14,7 @@ use oxkeeper_admin_api::to_line;
 use oxkeeper_config::Failure;
 use oxkeeper_monitor::health::TlsMismatch;
 use oxkeeper_zab::Sid;
+use secrets::SecretCheck;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -31,6 +35,7 @@ struct PeerChecks {
     /// The probes have their own thread, because a shutdown must not wait for DNS or a dead host.
     probes: Option<JoinHandle<BTreeMap<Sid, TlsMismatch>>>,
     next_probe_ms: u64,
+    secrets: SecretCheck,
 }
 
 /// Starts the thread of an ensemble member.
@@ -43,12 +48,18 @@ pub(crate) fn start(
     peers: PeerRpc,
 ) -> Result<(), Failure> {
     let next_probe_ms = clock::now_ms() + FIRST_PROBE_MS;
-    let mut checks =
-        PeerChecks { dispatcher: dispatcher.clone(), peers, probes: None, next_probe_ms };
+    let mut checks = PeerChecks {
+        dispatcher: dispatcher.clone(),
+        peers,
+        probes: None,
+        next_probe_ms,
+        secrets: SecretCheck::default(),
+    };
     let run = move || {
         while !checks.dispatcher.services.is_stopping() {
             checks.check_clock();
             checks.check_tls(clock::now_ms());
+            checks.check_secrets();
             thread::park_timeout(POLL_INTERVAL);
         }
     };
@@ -74,6 +85,13 @@ impl PeerChecks {
         let response =
             self.peers.call(&[leader], request, || services.is_stopping()).pop()?.ok()?;
         sent_ms.checked_sub(serde_json::from_slice(&response).ok()?)
+    }
+
+    fn check_secrets(&mut self) {
+        let services = &self.dispatcher.services;
+        if services.config.security.session_secret_file.is_some() {
+            services.health.set_differing_secrets(self.secrets.poll(&self.dispatcher, &self.peers));
+        }
     }
 
     fn check_tls(&mut self, now_ms: u64) {

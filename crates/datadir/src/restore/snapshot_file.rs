@@ -110,6 +110,7 @@ impl SnapshotFile {
             digests_matched: 0,
             is_unverified,
             notes,
+            mismatch: None,
             skipped: None,
             readers: Readers::of_path(path).unwrap_or(Readers::Owner),
         };

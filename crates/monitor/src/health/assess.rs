@@ -5,6 +5,7 @@
 
 mod clock;
 pub(super) mod connections;
+mod digest_mismatch;
 mod disk;
 pub(super) mod disk_errors;
 mod elections;
@@ -118,6 +119,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(disk::full_disk(facts));
     drafts.extend(disk::slow_fsyncs(facts));
     drafts.extend(disk_errors::finding(facts));
+    drafts.extend(digest_mismatch::finding(facts));
     drafts.extend(replaced_data::finding(facts));
     drafts.extend(facts.former_member_id.map(former_member::finding));
     drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));

@@ -11,7 +11,7 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::{HostnameMismatch, UnverifiedPeer};
 use oxkeeper_zab::{Config, JoiningServer, LearnerView, Role, Sid, SyncFailures, Waiting};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A repaired corruption stays a finding for this long.
 const REPAIRED_RETENTION_MS: u64 = 3_600_000;
@@ -90,6 +90,8 @@ pub struct Facts {
     pub directory_problem: Option<DirectoryProblem>,
     /// Failing writes to the data directories.
     pub disk_errors: DiskErrors,
+    /// The zxid of a digest mismatch in the data that this server has now.
+    pub digest_mismatch: Option<Zxid>,
     /// The last replacement of this server's data after a digest mismatch.
     pub replaced_data: Option<ReplacedData>,
     /// The connection limits that refuse clients.
@@ -177,6 +179,8 @@ pub struct EnsembleFacts {
     pub own_lag: Option<OwnLag>,
     /// The voters that disagree with this server about quorum TLS.
     pub tls_mismatches: BTreeMap<Sid, TlsMismatch>,
+    /// The connected members that are known to have another session secret.
+    pub differing_secrets: BTreeSet<Sid>,
     /// The members that have asked for a leader, and have not joined this one.
     pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// The learners that run ZooKeeper and whose last sync has failed.

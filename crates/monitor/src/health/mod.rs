@@ -57,6 +57,7 @@ kinds! {
     Starting        "starting"       "The server is loading its data.";
     FilesCorrupt    "files-damaged"  "Files needed for recovery were removed, corrupted, moved or \
                                       made inaccessible while the server was running.";
+    DigestMismatch  "digest-mismatch" "A standalone server's data does not match the digest in its log.";
     DiskFull        "disk-full"      "The transaction log disk is full.";
     ReactorStalled  "reactor-stalled" "A client I/O thread is stalled.";
     WritesStalled   "writes-stalled" "Writes are stalled.";
@@ -85,7 +86,7 @@ kinds! {
     MemberIncompatible "member-incompatible" "A member on ZooKeeper keeps failing to catch up with this leader.";
     MemberBehind    "member-behind"  "A follower or observer has replication lag.";
     NonVoter        "non-voter"      "This server follows the leader, but has no vote.";
-    MemberDiffers   "member-differs" "The configuration of another member has other voters or ports.";
+    MemberDiffers   "member-differs" "The configuration of another member has other voters or ports, or another session secret.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     PortUnserved    "port-unserved"  "A configured port is not served.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";

@@ -51,6 +51,8 @@ pub(super) struct HandoffState {
     /// The description of the last file corruption that was repaired, and the monotonic time of the
     /// repair.
     pub last_repair: Option<(String, u64)>,
+    /// The evidence of a standalone server's health check `digest-mismatch`.
+    pub digest_mismatch: Option<Zxid>,
     /// The evidence of the health check `data-replaced`.
     pub replaced_data: Option<ReplacedData>,
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
@@ -97,6 +99,7 @@ impl HandoffState {
             "remarks": self.warnings,
             "members": self.members,
             "repaired": self.last_repair,
+            "mismatch": self.digest_mismatch.map(|zxid| zxid.0),
             "replaced": replaced,
             "logs": self.logs.to_text(),
         });
@@ -122,6 +125,7 @@ impl HandoffState {
             peer,
         });
         let logs: Option<String> = field!("logs");
+        let mismatch: Option<i64> = field!("mismatch");
         let replaced: Option<(u64, i64, Vec<String>)> = field!("replaced");
         let replaced_data = replaced.map(|(replaced_ms, mismatch, set_aside)| ReplacedData {
             replaced_ms,
@@ -145,6 +149,7 @@ impl HandoffState {
             warnings: field!("remarks"),
             members: field!("members"),
             last_repair: field!("repaired"),
+            digest_mismatch: mismatch.map(Zxid),
             replaced_data,
             logs: LogHandoff::parse(&logs.unwrap_or_default()),
         })

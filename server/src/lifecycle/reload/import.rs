@@ -466,6 +466,9 @@ impl PendingReload {
             log!(level, "{line}");
         }
 
+        if let Some(zxid) = handoff_state.digest_mismatch {
+            health.replacements.record_mismatch(zxid);
+        }
         inherit_findings(health, handoff_state.replaced_data, handoff_state.last_repair);
         for warning in handoff_state.warnings {
             warn!("Reload: {warning}");

@@ -1,4 +1,4 @@
-//! Remembers that the leader's snapshot has replaced data with a digest mismatch.
+//! Remembers a digest mismatch, and that the leader's snapshot has replaced the data since.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_monitor::health::ReplacedData;
@@ -17,6 +17,10 @@ pub(crate) struct Replacements {
 impl Replacements {
     pub(crate) fn record_mismatch(&self, zxid: Zxid) {
         *unpoisoned(self.mismatch.lock()) = Some(zxid);
+    }
+
+    pub(crate) fn mismatch(&self) -> Option<Zxid> {
+        *unpoisoned(self.mismatch.lock())
     }
 
     /// Records that the leader's snapshot has replaced the files. This is reported only if

@@ -75,6 +75,9 @@ macro_rules! requests {
                     to_line(&client_admin.dispatcher.services.status.get().is_serving())
                 }
                 Request::Time => to_line(&client_admin.dispatcher.services.now().wall_ms),
+                Request::SecretFingerprint => {
+                    to_line(&client_admin.dispatcher.services.schemes.secret_fingerprint())
+                }
                 $(Request::$request(rpc) => to_line(&rpc.handle(client_admin)),)*
             }
         }

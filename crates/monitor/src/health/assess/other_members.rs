@@ -34,6 +34,9 @@ pub(super) fn findings(
             drafts.push(wildcard_address(sid, &member.address));
         }
         drafts.extend(server_lines::findings(ensemble, sid));
+        if ensemble.differing_secrets.contains(&sid) {
+            drafts.push(differing_secret(sid));
+        }
     }
     drafts
 }
@@ -70,4 +73,15 @@ fn wildcard_address(sid: Sid, address: &str) -> DraftFinding {
     let remedy =
         format!("set its real address in server.{sid} (use reconfig if reconfigEnabled is set)");
     DraftFinding::new(Kind::MemberAddress, Severity::Warning, message, remedy).for_member(sid)
+}
+
+fn differing_secret(sid: Sid) -> DraftFinding {
+    let message = format!(
+        "server {sid} has another session secret, or none: a client that moves there loses its \
+         session"
+    );
+    let remedy = "give all members the same oxkeeper.session.secretFile, also in its blank lines, \
+                  and restart the ones you change";
+    let draft = DraftFinding::new(Kind::MemberDiffers, Severity::Warning, message, remedy);
+    draft.for_member(sid).with_subject("secret")
 }

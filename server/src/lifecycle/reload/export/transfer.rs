@@ -232,6 +232,11 @@ impl Exec<'_> {
             closed_count: 0,
             members: None,
             last_repair: corruption.map(|it| (it.message, it.since_ms)),
+            digest_mismatch: services
+                .health
+                .replacements
+                .mismatch()
+                .filter(|_| services.config.ensemble.is_none()),
             replaced_data: services.health.replacements.last(),
             auth_settings: revalidation::auth_settings(
                 &services.config,

@@ -1,0 +1,20 @@
+//! The health check `digest-mismatch`. A standalone server has no leader that could replace wrong
+//! data, so it serves it. Its next snapshot matches that data, and the next start notices nothing.
+
+use super::DraftFinding;
+use crate::health::{Facts, Kind, Severity};
+
+const REMEDY: &str = "copy dataDir and dataLogDir before a restart or a purge, and look for a \
+                      missing transaction log: see docs/runbooks/corrupt-data.md";
+
+pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
+    // A member reports `history-gap`, and then `data-replaced`.
+    let zxid = facts.digest_mismatch.filter(|_| facts.ensemble.is_none())?;
+
+    // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
+    let message = format!(
+        "digest mismatch after recovery at zxid {zxid}: data may be missing or wrong, and a \
+         restart hides the damage"
+    );
+    Some(DraftFinding::new(Kind::DigestMismatch, Severity::Warning, message, REMEDY))
+}

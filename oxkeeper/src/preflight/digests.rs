@@ -1,0 +1,46 @@
+//! Replays the transaction logs and compares their digests. That finds a missing log at the end of
+//! an epoch, which no checksum or zxid reveals.
+
+use super::Report;
+use crate::calendar::LocalZone;
+use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
+use oxkeeper_datadir::restore::{self, Point};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::store::INITIALIZE;
+use oxkeeper_store::{Directories, names};
+
+/// `base` is the snapshot that a start would load.
+pub(super) fn check(report: &mut Report, data_dirs: &Directories, base: Zxid, is_running: bool) {
+    // A second tree could exceed a memory limit that this process shares with the server.
+    if is_running {
+        return report.note("digests were not checked, because a server is using the directory");
+    }
+
+    let ignores_mismatch = true;
+    let restored = match restore::build(data_dirs, Point::End, ignores_mismatch, &LocalZone::new())
+    {
+        Ok(restored) => restored,
+        Err(failure) => {
+            let reason = failure.message.lines().next().unwrap_or_default();
+            return report.warn(&format!("digests were not checked: {reason}"));
+        }
+    };
+
+    if let Some(zxid) = restored.mismatch {
+        let text = format!(
+            "digest mismatch at zxid {zxid}: a transaction log may be missing. Copy the files \
+             before a start, and see docs/runbooks/corrupt-data.md"
+        );
+        if data_dirs.log.join(INITIALIZE).exists() {
+            report.warn(&text);
+        } else {
+            report.fail(EXIT_UNEXPECTED_ERROR, &text);
+        }
+    } else if restored.is_unverified {
+        report.warn("digests could not be verified, because a path is not ASCII");
+    } else if names::snapshot_zxid(&restored.snapshot) != Some(base) {
+        report.warn(&format!("the logs match only the older {}", restored.snapshot));
+    } else if restored.digests_matched > 0 {
+        report.ok(&format!("the digests match through zxid {}", restored.zxid));
+    }
+}

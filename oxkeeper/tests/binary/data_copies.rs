@@ -1,0 +1,110 @@
+//! Copies of some of a server's files: the leader's newest ones are complete, and an incomplete
+//! copy is reported.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use oxkeeper_testkit::wait_for;
+
+use crate::ensemble::Ensemble;
+
+const ONLY_VOTER: &str = "standaloneEnabled=false";
+
+/// Returns a stopped ensemble of one voter, and server 2 as an empty standalone server.
+fn ensemble_with_one_write() -> Ensemble {
+    let mut ensemble = Ensemble::new();
+    ensemble.configure(1, 1, ONLY_VOTER);
+    ensemble.spawn(1);
+    ensemble.create(1, "/early");
+    ensemble.kill_all();
+
+    ensemble.configure(2, 0, &format!("clientPort={}", ensemble.address(2).port()));
+    fs::create_dir(ensemble.home(2).join("version-2")).unwrap();
+    ensemble
+}
+
+fn newest(ensemble: &Ensemble, kind: &str) -> PathBuf {
+    let zxid = |file: &Path| {
+        let suffix = file.file_name()?.to_str()?.strip_prefix(kind)?.strip_prefix('.')?;
+        u64::from_str_radix(suffix, 16).ok()
+    };
+    let files = fs::read_dir(ensemble.home(1).join("version-2")).unwrap();
+    files.map(|entry| entry.unwrap().path()).max_by_key(|file| zxid(file)).unwrap()
+}
+
+fn copy_to_standalone(ensemble: &Ensemble, file: &Path) {
+    fs::copy(file, ensemble.home(2).join("version-2").join(file.file_name().unwrap())).unwrap();
+}
+
+fn wait_for_log(ensemble: &Ensemble, text: &str) {
+    let log = ensemble.home(1).join("log");
+    wait_for(text, || fs::read_to_string(&log).ok()?.contains(text).then_some(()));
+}
+
+/// Runs a subcommand on the standalone server's zoo.cfg. Returns its exit code and output.
+fn run(ensemble: &Ensemble, subcommand: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    command.args([subcommand, "--config", "./zoo.cfg"]).current_dir(ensemble.home(2));
+    let output = command.output().unwrap();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[test]
+fn the_newest_snapshot_and_log_of_a_restarted_leader_have_all_data() {
+    let mut ensemble = ensemble_with_one_write();
+    ensemble.spawn(1);
+    ensemble.create(1, "/later");
+    wait_for_log(&ensemble, "Snapshot taken");
+    ensemble.create(1, "/last");
+    ensemble.kill_all();
+
+    for kind in ["snapshot", "log"] {
+        copy_to_standalone(&ensemble, &newest(&ensemble, kind));
+    }
+    let (code, report) = run(&ensemble, "preflight");
+    assert!(code == Some(0) && report.contains("digests match"), "{report}");
+
+    ensemble.spawn(2);
+    let client = ensemble.connect(2);
+    for path in ["/early", "/later", "/last"] {
+        client.get(path, false).expect(path);
+    }
+}
+
+#[test]
+fn the_first_leader_of_an_ensemble_takes_no_second_snapshot() {
+    let mut ensemble = Ensemble::new();
+    ensemble.configure(1, 1, ONLY_VOTER);
+    ensemble.spawn(1);
+    ensemble.create(1, "/early");
+
+    wait_for_log(&ensemble, "The new leader needs no snapshot");
+    assert!(newest(&ensemble, "snapshot").ends_with("snapshot.0"));
+}
+
+#[test]
+fn a_standalone_server_reports_a_digest_mismatch_until_its_restart() {
+    let mut ensemble = ensemble_with_one_write();
+    copy_to_standalone(&ensemble, &ensemble.home(1).join("version-2/snapshot.0"));
+    ensemble.spawn(1);
+    ensemble.create(1, "/later");
+    ensemble.kill_all();
+    copy_to_standalone(&ensemble, &newest(&ensemble, "log"));
+
+    let (code, report) = run(&ensemble, "preflight");
+    assert!(code == Some(1) && report.contains("PROBLEM  digest mismatch"), "{report}");
+
+    ensemble.spawn(2);
+    ensemble.create(2, "/served");
+    ensemble.expect(2, "hlth", "\"digest-mismatch\"");
+    let (code, report) = run(&ensemble, "preflight");
+    assert!(code == Some(0) && report.contains("digests were not checked"), "{report}");
+
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        for _ in 0..2 {
+            assert_eq!(run(&ensemble, "reload").0, Some(0));
+            ensemble.expect(2, "hlth", "\"digest-mismatch\"");
+        }
+    }
+}
