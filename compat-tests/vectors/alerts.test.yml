@@ -51,6 +51,8 @@ tests:
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="sequence-counter"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="version-counter"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="member-outside"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="member-missing"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="no-quorum"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="files-damaged"}', values: "1x40" }
       - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "9000-30x40" }
     promql_expr_test:
@@ -80,7 +82,7 @@ tests:
           - { labels: '{alertname="ZooKeeperSizeNearLimit"}', value: 5 }
           - { labels: '{alertname="ZooKeeperCounterNearEnd"}', value: 2 }
           - { labels: '{alertname="ZooKeeperDiskFillsUp"}', value: 1 }
-          - { labels: '{alertname="ZooKeeperFinding"}', value: 2 }
+          - { labels: '{alertname="ZooKeeperFinding"}', value: 4 }
           - { labels: '{alertname="ZooKeeperBackupFailed"}', value: 2 }
   - interval: 30s
     name: a healthy ensemble

@@ -25,6 +25,7 @@ mod commands;
 mod container;
 mod download;
 mod dry_run;
+mod electorate;
 mod history;
 mod java;
 mod locate;

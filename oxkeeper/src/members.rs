@@ -6,6 +6,7 @@ mod comparison;
 mod endpoints;
 pub(crate) mod probe;
 
+use crate::electorate::Electorate;
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
 use crate::security;
@@ -266,6 +267,10 @@ fn check_membership(
                 "{name} does not list this server yet: add it with reconfig, or by a rolling \
                  restart"
             )),
+            _ if info.may_have_stale_config() => report.warn(&format!(
+                "{name} has a different membership in /zookeeper/config, which a ZooKeeper leader \
+                 may not have updated; compare its zoo.cfg: {text}"
+            )),
             _ => report
                 .fail(EXIT_UNEXPECTED_ERROR, &format!("{name} has a different membership: {text}")),
         }
@@ -374,6 +379,17 @@ fn check_safe_to_stop(
         _ => {}
     }
 
+    let mut remaining =
+        Electorate::new(others.clone().filter(|sid| serves(**sid)).map(|sid| sid.0));
+    for (sid, info) in responses {
+        if let Ok(ServerInfo { health: Some(health), .. }) = info {
+            remaining.add_report(sid.0, health);
+        }
+    }
+    let obstacles = remaining.obstacles();
+    let groups = remaining.connected_groups();
+    let can_elect = groups.iter().any(|group| quorum.is_reached(|sid| group.contains(&sid.0)));
+
     let others = others.count();
     if !quorum.is_reached(|sid| sid != ensemble.my_id && serves(sid)) {
         let text = format!(
@@ -390,7 +406,16 @@ fn check_safe_to_stop(
                 others - serving
             ),
         );
+    } else if !can_elect {
+        let text = format!(
+            "without this server, the other voters could not elect a leader: {}. Correct that first",
+            obstacles.join("; ")
+        );
+        report.fail(EXIT_UNEXPECTED_ERROR, &text);
     } else if leaders.len() == 1 {
+        for obstacle in &obstacles {
+            report.warn(obstacle);
+        }
         report.ok(&format!("all {others} other voters are serving: this server can be stopped"));
     }
 }

@@ -115,8 +115,9 @@ groups:
         for: 16m
         labels: { severity: critical }
         annotations: { summary: "At the current rate, a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}" }
+      # Covers every health check that has no rule of its own above.
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|non-voter|member-differs|member-address|port-unserved|client-ahead|data-replaced|member-files|membership|slow-syncs|clock|certificate|certificate-host|protection|quorum-tls|sasl-unconfigured|kerberos|keeper-znodes|newer-data"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind!~"files-damaged|connection-limit|disk-errors|elections|writes-stalled|vote-waits|history-gap|vote-uncounted|history-differs|epoch-promised|leader-unreachable|link-refused|address-differs|awaiting-disk|disk-low|inodes-low|memory|descriptors|child-list|reply-size|data-size|request-size|ephemerals|sequence-counter|version-counter"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }

@@ -123,29 +123,34 @@ fn each_alert_fires() {
 /// A new kind of finding must not stay without an alert or a row in the manual.
 #[test]
 fn each_health_check_has_an_alert_and_is_documented() {
-    /// They are notes, or another metric has the alert.
-    const WITHOUT_OWN_ALERT: [Kind; 8] = [
-        Kind::Stopping,
-        Kind::Starting,
-        Kind::DiskFull,
-        Kind::NoQuorum,
-        Kind::Electing,
-        Kind::CatchingUp,
-        Kind::ReadOnly,
-        Kind::MemberMissing,
-    ];
     let read = |path: &str| std::fs::read_to_string(workspace().join(path)).expect("a file");
     let rules = read("packaging/prometheus/zookeeper.rules.yml");
-    let watched: BTreeSet<&str> = rules
-        .lines()
-        .filter(|line| line.contains("oxkeeper_findings{"))
-        .flat_map(|line| line.split(['"', '|']))
-        .collect();
+    let kinds_after = |selector: &str| -> BTreeSet<&str> {
+        let lines = rules.lines().filter(|line| line.contains("expr: oxkeeper_findings{"));
+        let lists = lines.filter_map(|line| line.split_once(selector)?.1.split('"').nth(1));
+        lists.flat_map(|list| list.split('|')).collect()
+    };
+    assert!(kinds_after("kind!~").len() > 10);
+    assert_eq!(kinds_after("kind!~"), kinds_after("kind="), "one rule covers all other kinds");
+
     let manual = read("docs/reference/health-checks.md");
     for kind in Kind::ALL {
         let name = kind.name();
-        assert!(watched.contains(name) || WITHOUT_OWN_ALERT.contains(kind), "{name} has no alert");
         assert!(manual.contains(&format!("`{name}`")), "{name} is not in health-checks.md");
+    }
+}
+
+/// A range query would keep the tile of a series that has ended, such as a former leader's.
+#[test]
+fn the_dashboards_tiles_show_the_present() {
+    let text = std::fs::read(workspace().join("packaging/grafana/oxkeeper.json")).expect("a file");
+    let dashboard: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+    let panels = dashboard["panels"].as_array().expect("panels");
+    let tiles: Vec<_> = panels.iter().filter(|panel| panel["type"] == "stat").collect();
+
+    assert!(!tiles.is_empty());
+    for target in tiles.iter().flat_map(|tile| tile["targets"].as_array().expect("targets")) {
+        assert!(target["instant"] == true && target["range"] == false, "{target}");
     }
 }
 
@@ -196,7 +201,9 @@ fn alerts_fire_when_a_member_is_killed() {
         .expect("a follower");
     servers[follower].kill();
     let expected: BTreeSet<String> =
-        ["ZooKeeperFollowersMissing", "ZooKeeperMemberDown"].map(str::to_owned).into();
+        ["ZooKeeperFinding", "ZooKeeperFollowersMissing", "ZooKeeperMemberDown"]
+            .map(str::to_owned)
+            .into();
     prometheus.until("the alerts fire", |prometheus| {
         prometheus.firing().is_some_and(|firing| firing == expected)
     });

@@ -17,6 +17,9 @@ pub struct Health {
     /// ensemble has an id, but is not in `members`.
     pub sid: Option<i64>,
     pub leader: Option<i64>,
+    /// Whether the server can write to its data directories now, which it must in an election.
+    /// Oxkeeper 0.6.0 and older do not report it.
+    pub is_writable: Option<bool>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.

@@ -6,6 +6,7 @@
 
 use super::endpoints::Endpoint;
 use crate::preflight::release::Build;
+use oxkeeper_admin_api::health::Health;
 use oxkeeper_cli::address::Address;
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Builder;
@@ -36,6 +37,18 @@ pub(crate) struct ServerInfo {
     pub options: BTreeMap<String, String>,
     /// The lines of `mntr`, if it is allowed.
     pub metrics: BTreeMap<String, String>,
+    /// The response to `hlth`, if it runs Oxkeeper and is serving.
+    pub health: Option<Health>,
+}
+
+impl ServerInfo {
+    /// Returns whether `config` may be outdated. After its `server.N` lines were edited, a
+    /// ZooKeeper leader keeps the old ones in an unversioned `/zookeeper/config`.
+    pub(super) fn may_have_stale_config(&self) -> bool {
+        let is_from_znode = self.options.is_empty();
+        let is_unversioned = self.config.as_ref().is_ok_and(|config| config.version == 0);
+        self.build.is_some() && self.mode == "leader" && is_from_znode && is_unversioned
+    }
 }
 
 /// Why a member has not answered.
@@ -67,6 +80,7 @@ pub(super) fn query_member(
         config: Err("it is not serving".to_owned()),
         options: BTreeMap::new(),
         metrics: BTreeMap::new(),
+        health: None,
     };
 
     if !info.mode.is_empty() {
@@ -75,6 +89,9 @@ pub(super) fn query_member(
         let (options, config) = configuration_at(endpoint, TIMEOUT);
         info.options = options;
         info.config = config;
+        if Srvr(&srvr).is_oxkeeper() {
+            info.health = endpoint.try_send("hlth", TIMEOUT).as_deref().and_then(Health::read);
+        }
     }
     Ok(info)
 }

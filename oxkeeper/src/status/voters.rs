@@ -4,9 +4,11 @@
 
 use super::responses::Responses;
 use super::{cluster, view};
+use crate::electorate::Electorate;
 use oxkeeper_admin_api::health::{Health, Member, Quorum};
 use oxkeeper_cli::address::Address;
 use oxkeeper_monitor::health::Kind;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -28,6 +30,8 @@ pub(super) struct Standing {
 pub(super) enum FaultTolerance {
     Majority {
         in_sync: usize,
+        /// The most voters in sync that could take part in one election.
+        electors: usize,
         voters: usize,
     },
     /// All servers are standalone.
@@ -40,7 +44,9 @@ pub(super) enum FaultTolerance {
 impl FaultTolerance {
     pub(super) fn spare_voters(self) -> Option<usize> {
         match self {
-            Self::Majority { in_sync, voters } => Some(in_sync.saturating_sub(voters / 2 + 1)),
+            Self::Majority { electors, voters, .. } => {
+                Some(electors.saturating_sub(voters / 2 + 1))
+            }
             Self::NoEnsemble => Some(0),
             Self::Unknown(_) => None,
         }
@@ -56,7 +62,12 @@ impl fmt::Display for FaultTolerance {
         }
 
         match self {
-            Self::Majority { in_sync, voters } => {
+            Self::Majority { in_sync, electors, voters } if electors < in_sync => write!(
+                formatter,
+                " ({in_sync} of {voters} in sync, but only {electors} could take part in an \
+                 election)"
+            ),
+            Self::Majority { in_sync, voters, .. } => {
                 write!(formatter, " ({in_sync} of {voters} in sync)")
             }
             Self::NoEnsemble => write!(formatter, " (no ensemble)"),
@@ -141,10 +152,23 @@ impl<'a> Voters<'a> {
             return FaultTolerance::Unknown("a failed server may be one of the voters");
         }
 
+        let in_sync = || quorum.in_sync.iter().copied().filter(|id| !failed_ids.contains(id));
         FaultTolerance::Majority {
-            in_sync: quorum.in_sync.iter().filter(|id| !failed_ids.contains(id)).count(),
+            in_sync: in_sync().count(),
+            electors: self.count_electors(Electorate::new(in_sync())),
             voters: voters().count(),
         }
+    }
+
+    /// Returns the size of the largest group that could hold an election. Each failure takes at
+    /// most one voter out of it.
+    fn count_electors(&self, mut electorate: Electorate) -> usize {
+        for server in self.servers {
+            if let (Some((_, id)), Some(health)) = (self.find_leader(server), server.health()) {
+                electorate.add_report(id, &health);
+            }
+        }
+        electorate.connected_groups().iter().map(BTreeSet::len).max().unwrap_or(0)
     }
 
     /// Returns the only leader, or why counting its voters does not tell how many may fail.

@@ -241,6 +241,8 @@ pub struct Health {
     pub sid: Option<Sid>,
     /// The leader, unless there is none or the server is standalone.
     pub leader: Option<Sid>,
+    /// Whether the server can write to its data directories now.
+    pub is_writable: bool,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
     /// When the checks ran, ms since 1970.
@@ -278,6 +280,7 @@ impl Health {
             role: DisplayRole::Looking,
             sid: None,
             leader: None,
+            is_writable: true,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],

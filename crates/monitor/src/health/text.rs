@@ -144,6 +144,7 @@ impl Health {
             role: self.role.as_str().to_owned(),
             sid: self.sid.map(|sid| sid.0),
             leader: self.leader.map(|leader| leader.0),
+            is_writable: Some(self.is_writable),
             since_ms: self.since_ms,
             now_ms: self.now_ms,
             findings: self.findings.iter().map(finding).collect(),

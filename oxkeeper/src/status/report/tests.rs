@@ -170,8 +170,36 @@ fn fault_tolerance_counts_the_voters_that_are_in_sync() {
     let line = report(vec![healthy(1), down(4)]).summary().pop().unwrap();
     assert_eq!(line, "fault tolerance: 1 more voter may fail (4 of 5 in sync)");
 
-    let even = FaultTolerance::Majority { in_sync: 4, voters: 4 };
+    let even = FaultTolerance::Majority { in_sync: 4, electors: 4, voters: 4 };
     assert_eq!(even.to_string(), "1 more voter may fail (4 of 4 in sync)");
+}
+
+#[test]
+fn fault_tolerance_counts_only_voters_that_could_elect_a_leader() {
+    let misses =
+        |id, other: usize| oxkeeper(id, |it| it.members[other - 1].state = "missing".into());
+    let unwritable = |id| oxkeeper(id, |health| health.is_writable = Some(false));
+
+    for (name, others, expected) in [
+        ("one link", vec![misses(2, 3)], 1),
+        ("one link, from both ends", vec![misses(2, 3), misses(3, 2)], 1),
+        ("two links of one voter", vec![misses(2, 3), misses(4, 3)], 1),
+        ("two separate links", vec![misses(2, 3), misses(4, 5)], 0),
+        ("unwritable", vec![unwritable(2)], 1),
+        ("the unwritable voter is cut off", vec![unwritable(2), misses(3, 2)], 1),
+        ("observer", vec![misses(2, 6), misses(6, 3), unwritable(6)], 2),
+        ("stopped voter", vec![misses(2, 5), down(5)], 1),
+        ("ZooKeeper", vec![zookeeper(2, "follower")], 2),
+    ] {
+        let servers = [healthy(1)].into_iter().chain(others).collect();
+        assert_eq!(report(servers).json()["fault_tolerance"], expected, "{name}");
+    }
+
+    let line = report(vec![unwritable(1)]).summary().pop().unwrap();
+    assert!(
+        line.ends_with("(5 of 5 in sync, but only 4 could take part in an election)"),
+        "{line}"
+    );
 }
 
 #[test]

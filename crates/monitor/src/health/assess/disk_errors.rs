@@ -46,7 +46,6 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         return None;
     }
 
-    let is_hung = errors.writing_since_ms.is_some_and(|ms| waited_ms(facts, ms) > HUNG_MS);
     let message = match errors.failures.first_key_value() {
         Some((DiskWrite::Probe, error)) => format!("a data directory is not writable: {error}"),
         Some((DiskWrite::EpochRecord, error)) => {
@@ -57,12 +56,25 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         }
         // A hang is reported only while the server is serving, because a sync with the leader can
         // keep the files busy for longer than `HUNG_MS`.
-        None if is_hung && facts.service.is_serving => "a write to a data directory hangs".into(),
+        None if is_hung(facts) && facts.service.is_serving => {
+            "a write to a data directory hangs".into()
+        }
         None => return None,
     };
     let remedy = "check the mount, its free space and the kernel log before you stop any other \
                   server; this one keeps retrying";
     Some(DraftFinding::new(Kind::DiskErrors, Severity::Warning, message, remedy))
+}
+
+/// Returns whether the small writes of an election would succeed. A failed snapshot does not tell:
+/// it is much larger, and may be long ago.
+pub(super) fn is_writable(facts: &Facts) -> bool {
+    let has_failed = facts.disk_errors.failures.keys().any(|write| *write != DiskWrite::Snapshot);
+    !(has_failed || is_hung(facts) || facts.is_log_blocked || facts.disk_full_since_ms.is_some())
+}
+
+fn is_hung(facts: &Facts) -> bool {
+    facts.disk_errors.writing_since_ms.is_some_and(|ms| waited_ms(facts, ms) > HUNG_MS)
 }
 
 #[cfg(test)]
@@ -78,9 +90,10 @@ mod tests {
             let draft = finding(&facts).expect("a finding");
             assert_eq!(draft.severity, Severity::Warning);
             assert!(draft.message.ends_with("EIO"));
+            assert_eq!(is_writable(&facts), write == DiskWrite::Snapshot);
 
             facts.disk_full_since_ms = Some(1);
-            assert!(finding(&facts).is_none());
+            assert!(finding(&facts).is_none() && !is_writable(&facts));
         }
     }
 

@@ -1,0 +1,146 @@
+//! Decides which serving voters could elect a leader, for `status` and `preflight`. An ensemble
+//! keeps its leader as long as the followers reach it and append to their open logs. An election
+//! needs more: connections between the voters, and new files on each.
+
+use oxkeeper_admin_api::health::{Finding, Health};
+use oxkeeper_monitor::health::{Kind, MemberState};
+use std::collections::BTreeSet;
+
+/// Server ids.
+type Group = BTreeSet<i64>;
+
+/// Some serving voters, and what they report about each other and their disks.
+pub(crate) struct Electorate {
+    voters: Group,
+    unwritable: Group,
+    /// Pairs of voters, the lower id first.
+    missing_links: BTreeSet<(i64, i64)>,
+}
+
+impl Electorate {
+    /// Returns voters that count as usable until a report says otherwise.
+    pub(crate) fn new(voters: impl IntoIterator<Item = i64>) -> Self {
+        let voters = voters.into_iter().collect();
+        Self { voters, unwritable: Group::new(), missing_links: BTreeSet::new() }
+    }
+
+    /// Takes the health of a server into account. Reports by or about other servers than the voters
+    /// change nothing.
+    pub(crate) fn add_report(&mut self, id: i64, health: &Health) {
+        if !self.voters.contains(&id) {
+            return;
+        }
+
+        if !health.is_writable.unwrap_or_else(|| !health.findings.iter().any(means_unwritable)) {
+            self.unwritable.insert(id);
+        }
+        for member in &health.members {
+            if member.state == MemberState::Missing.as_str() && self.voters.contains(&member.sid) {
+                self.missing_links.insert((id.min(member.sid), id.max(member.sid)));
+            }
+        }
+    }
+
+    /// Returns groups of writable voters that all reach each other. Every such group is contained
+    /// in one of these.
+    pub(crate) fn connected_groups(&self) -> Vec<Group> {
+        let mut groups = Vec::new();
+        let mut candidates = vec![&self.voters - &self.unwritable];
+
+        while let Some(group) = candidates.pop() {
+            let unreachable_from = |id: i64| -> Group {
+                let is_missing = |other: &i64| self.missing_links.contains(&(id, *other));
+                group.iter().copied().filter(is_missing).collect()
+            };
+            match group.iter().copied().find(|id| !unreachable_from(*id).is_empty()) {
+                // Either that voter stays out, or all that it cannot reach.
+                Some(id) => {
+                    candidates.push(&group - &Group::from([id]));
+                    candidates.push(&group - &unreachable_from(id));
+                }
+                None => groups.push(group),
+            }
+        }
+        groups
+    }
+
+    /// Describes what keeps voters from taking part in an election.
+    pub(crate) fn obstacles(&self) -> Vec<String> {
+        let links = self
+            .missing_links
+            .iter()
+            .map(|(one, other)| format!("server.{one} and server.{other} cannot reach each other"));
+        let disks = self
+            .unwritable
+            .iter()
+            .map(|id| format!("server.{id} cannot write to its data directory"));
+        links.chain(disks).collect()
+    }
+}
+
+/// Interprets a finding of Oxkeeper 0.6.0 or older, which does not report `is_writable`.
+fn means_unwritable(Finding { kind, what, .. }: &Finding) -> bool {
+    kind == Kind::DiskFull.name()
+        || (kind == Kind::DiskErrors.name() && !what.starts_with("snapshots"))
+        || (kind == Kind::FilesCorrupt.name() && what.contains("cannot access"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_admin_api::health::Member;
+
+    fn missing(ids: &[i64]) -> Health {
+        let member = |id: &i64| Member { sid: *id, state: "missing".into(), ..Member::default() };
+        Health { members: ids.iter().map(member).collect(), ..Health::default() }
+    }
+
+    /// Compares the groups with a search of all subsets, for every graph of five voters.
+    #[test]
+    fn groups_are_connected_and_contain_every_connected_subset() {
+        let pairs: Vec<(i64, i64)> = (0..5).flat_map(|a| (0..a).map(move |b| (a, b))).collect();
+        for graph in 0..1 << pairs.len() {
+            let cut = || pairs.iter().enumerate().filter(|(at, _)| graph >> at & 1 == 1);
+            let mut electorate = Electorate::new(0..5);
+            for (_, (one, other)) in cut() {
+                electorate.add_report(*one, &missing(&[*other]));
+            }
+
+            let groups = electorate.connected_groups();
+            for bits in 0..32 {
+                let subset: Group = (0..5).filter(|id| bits >> id & 1 == 1).collect();
+                let is_cut = cut().any(|(_, (a, b))| subset.contains(a) && subset.contains(b));
+                let is_covered = groups.iter().any(|group| subset.is_subset(group));
+                assert_eq!(is_covered, !is_cut, "{graph:b} {subset:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn reports_by_or_about_other_servers_change_nothing() {
+        let mut electorate = Electorate::new([1, 2]);
+        electorate.add_report(1, &missing(&[3]));
+        electorate.add_report(3, &Health { is_writable: Some(false), ..missing(&[1, 2]) });
+        assert_eq!(electorate.connected_groups(), [Group::from([1, 2])]);
+        assert_eq!(electorate.obstacles(), [""; 0]);
+    }
+
+    #[test]
+    fn findings_tell_whether_an_older_release_can_write() {
+        for (kind, what, is_writable, is_usable) in [
+            ("disk-full", "the disk is full", None, false),
+            ("disk-errors", "a data directory is not writable: EIO", None, false),
+            ("disk-errors", "snapshots cannot be written to dataDir: EIO", None, true),
+            ("files-damaged", "the data files were repaired", None, true),
+            ("files-damaged", "unusable: cannot access /data", None, false),
+            ("disk-errors", "", Some(true), true),
+            ("clock", "", Some(false), false),
+        ] {
+            let finding = Finding { kind: kind.into(), what: what.into(), ..Finding::default() };
+            let health = Health { findings: vec![finding], is_writable, ..Health::default() };
+            let mut electorate = Electorate::new([1]);
+            electorate.add_report(1, &health);
+            assert_eq!(electorate.obstacles().is_empty(), is_usable, "{kind}: {what}");
+        }
+    }
+}
