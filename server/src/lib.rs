@@ -59,7 +59,7 @@ pub fn main_with(
     match run(arguments, variable) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure { exit_code, message }) => {
-            eprintln!("oxkeeper: {message}");
+            logging::Console::Error.write(format!("oxkeeper: {message}\n").as_bytes());
             ExitCode::from(u8::try_from(exit_code).unwrap_or(1))
         }
     }

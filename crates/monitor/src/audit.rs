@@ -138,7 +138,7 @@ impl AuditLog {
                 logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
                 unpoisoned(file.lock()).write(&line);
             }
-            None => logging::log_unfiltered(level, "Slf4jAuditLogger", text),
+            None => logging::log_audit(level, text),
         }
     }
 }

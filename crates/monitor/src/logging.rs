@@ -6,6 +6,10 @@
 //! ZooKeeper has the Java class), and the source line. Times are local, as in Java. Control
 //! characters are escaped, so that a client cannot forge a log line with a newline in a path.
 
+mod console;
+
+pub use console::{Console, dropped_while_stalled, report_ended_stalls};
+
 use std::cell::RefCell;
 use std::fmt;
 use std::fs::{self, File};
@@ -41,6 +45,31 @@ pub struct LogOptions {
 /// Makes the console appender write to standard output instead of standard error.
 pub fn use_stdout() {
     USES_STDOUT.store(true, Ordering::Relaxed);
+}
+
+fn console() -> Console {
+    if USES_STDOUT.load(Ordering::Relaxed) { Console::Output } else { Console::Error }
+}
+
+/// Returns whether the console has got only a part of the last line, because its reader stopped.
+#[must_use]
+pub fn has_unfinished_line() -> bool {
+    console().has_unfinished_line()
+}
+
+/// Ends the line that was unfinished before a reload, so that the next one is not appended to it.
+pub fn inherit_unfinished_line() {
+    console().inherit_unfinished_line();
+}
+
+/// Lets a panic abort the process even if nobody reads its message.
+fn guard_panic_message() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if Console::Error.await_room() {
+            print(panic);
+        }
+    }));
 }
 
 /// Installs the logger, and logs `first_line`. The level comes from `RUST_LOG` if that is set,
@@ -81,6 +110,7 @@ pub fn start(options: &LogOptions, first_line: &str) {
     });
     if is_first_call && log::set_logger(server_log).is_ok() {
         log::set_max_level(server_log.filter.filter());
+        guard_panic_message();
     }
 
     log::info!("{first_line}");
@@ -104,13 +134,23 @@ pub fn set_level(level: Option<LevelFilter>) {
 
 /// Logs a line regardless of the configured log level. `module` is shown as the line's origin.
 pub fn log_unfiltered(level: Level, module: &str, text: &str) {
+    log_to_target(UNFILTERED_TARGET, level, module, text);
+}
+
+/// Like [`log_unfiltered`], but waits for a stalled console instead of dropping the line.
+pub(crate) fn log_audit(level: Level, text: &str) {
+    log_to_target(AUDIT_TARGET, level, "Slf4jAuditLogger", text);
+}
+
+fn log_to_target(target: &str, level: Level, module: &str, text: &str) {
     let mut record = Record::builder();
-    record.level(level).target(UNFILTERED_TARGET).module_path(Some(module)).line(Some(0));
+    record.level(level).target(target).module_path(Some(module)).line(Some(0));
     log::logger().log(&record.args(format_args!("{text}")).build());
 }
 
-/// The `log` target that marks the records of [`log_unfiltered`], so that they bypass the filter.
-const UNFILTERED_TARGET: &str = "audit";
+/// The `log` targets whose records bypass the filter.
+const UNFILTERED_TARGET: &str = "unfiltered";
+const AUDIT_TARGET: &str = "audit";
 
 static USES_STDOUT: AtomicBool = AtomicBool::new(false);
 static LOG: OnceLock<ServerLog> = OnceLock::new();
@@ -138,7 +178,7 @@ thread_local! {
 
 impl Log for ServerLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        if metadata.target() == UNFILTERED_TARGET {
+        if matches!(metadata.target(), UNFILTERED_TARGET | AUDIT_TARGET) {
             return true;
         }
 
@@ -170,16 +210,14 @@ impl Log for ServerLog {
                 return;
             }
 
-            if self.to_console {
-                // A failed write is ignored, because the error would have to be reported on the
-                // same console.
-                let _ = match USES_STDOUT.load(Ordering::Relaxed) {
-                    true => io::stdout().write_all(&line),
-                    false => io::stderr().write_all(&line),
-                };
-            }
+            // The file comes first, because the console may block.
             if let Some(file) = &self.file {
                 unpoisoned(file.lock()).write(&line);
+            }
+            if self.to_console && record.target() == AUDIT_TARGET {
+                console().write_always(&line);
+            } else if self.to_console {
+                console().write(&line);
             }
         });
     }

@@ -15,3 +15,4 @@ mod running_server;
 mod shell;
 mod smoke;
 mod status;
+mod stopped_log_reader;

@@ -8,12 +8,12 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
 use oxkeeper_java_text::Zone;
 use oxkeeper_kernel::threads::{self, Thread};
-use oxkeeper_monitor::logging::Timestamp;
+use oxkeeper_monitor::logging::{Console, Timestamp};
 use oxkeeper_monitor::version;
 use signal_hook::consts::SIGQUIT;
 use signal_hook::iterator::Signals;
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
 use std::{process, thread};
@@ -72,8 +72,9 @@ pub(super) fn handle_sigquit() -> io::Result<()> {
     let mut signals = Signals::new([SIGQUIT])?;
     let print_dumps = move || {
         for _ in signals.forever() {
-            // Without standard output there is nothing to report to.
-            let _ = io::stdout().lock().write_all(dump().as_bytes());
+            // A reload waits for this lock, so that it does not truncate the dump.
+            let _output = io::stdout().lock();
+            Console::Output.write(dump().as_bytes());
         }
     };
     thread::Builder::new().name("Signal Dispatcher".to_owned()).spawn(print_dumps).map(drop)

@@ -12,7 +12,7 @@ use crate::tls;
 use log::{info, warn};
 use oxkeeper_monitor::health::clickhouse::KEEPER_ZNODES;
 use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, format_time};
-use oxkeeper_monitor::service_manager;
+use oxkeeper_monitor::{logging, service_manager};
 use oxkeeper_proto::ZooKeeperVersion;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
@@ -84,6 +84,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
             .reached_limits(now.mono_ms, sees_clients),
         oversized_requests: observations.refused_clients.oversized_requests(sees_clients),
         sessions_ahead: observations.refused_clients.sessions_ahead(last_zxid, sees_clients),
+        dropped_log_lines: logging::dropped_while_stalled(),
         unserved_ports: super::ports::unserved(services),
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),
         write_pending_since_ms,
@@ -157,6 +158,7 @@ impl HealthReporter {
         }
         self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
 
+        logging::report_ended_stalls();
         self.log_new_leader(dispatcher);
         let health = check_for(dispatcher, Audience::Operator);
         self.log_findings(&health);

@@ -112,6 +112,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(write_stall);
     drafts.extend(stalls::reactors(facts));
     drafts.extend(stalls::output_backlog(facts));
+    drafts.extend(facts.dropped_log_lines.map(stalled_log));
 
     // This server's resources, files and clients.
     drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
@@ -156,6 +157,12 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         headroom,
         ports: Vec::new(),
     }
+}
+
+fn stalled_log(dropped_lines: u64) -> DraftFinding {
+    let message = format!("the log's reader has stopped; {dropped_lines} lines were dropped");
+    let remedy = "check the container runtime, journald or whatever reads the server's output";
+    DraftFinding::new(Kind::LogStalled, Severity::Warning, message, remedy)
 }
 
 fn keeper_znodes(facts: &Facts) -> Option<DraftFinding> {

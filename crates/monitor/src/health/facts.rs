@@ -100,6 +100,8 @@ pub struct Facts {
     pub oversized_requests: Option<OversizedRequests>,
     /// The refused sessions that have seen a zxid which this server still lacks.
     pub sessions_ahead: Vec<SessionAhead>,
+    /// While the reader of the server's log has stopped, how many lines were dropped.
+    pub dropped_log_lines: Option<u64>,
     /// The configured ports that the server runs without.
     pub unserved_ports: Vec<UnservedPort>,
     /// Whether writes are stopped because the log is lost or not writable.

@@ -90,6 +90,7 @@ kinds! {
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     PortUnserved    "port-unserved"  "A configured port is not served.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
+    LogStalled      "log-stalled"    "The reader of the server's log has stopped, so lines are dropped.";
     ConnectionLimit "connection-limit" "`maxClientCnxns` or `maxCnxns` refuses clients.";
     ClientAhead     "client-ahead"   "A session is refused because it has seen a later zxid.";
     DataReplaced    "data-replaced"  "This server has replaced its data after a digest mismatch.";

@@ -55,6 +55,8 @@ pub(super) struct HandoffState {
     pub digest_mismatch: Option<Zxid>,
     /// The evidence of the health check `data-replaced`.
     pub replaced_data: Option<ReplacedData>,
+    /// Whether the reader of the server's log has stopped in the middle of a line.
+    pub has_unfinished_log_line: bool,
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
     /// contains. Releases up to 0.3.0 pass none.
     pub logs: LogHandoff,
@@ -101,6 +103,7 @@ impl HandoffState {
             "repaired": self.last_repair,
             "mismatch": self.digest_mismatch.map(|zxid| zxid.0),
             "replaced": replaced,
+            "unfinished_line": self.has_unfinished_log_line,
             "logs": self.logs.to_text(),
         });
         handoff_state.to_string().into_bytes()
@@ -125,6 +128,7 @@ impl HandoffState {
             peer,
         });
         let logs: Option<String> = field!("logs");
+        let unfinished_line: Option<bool> = field!("unfinished_line");
         let mismatch: Option<i64> = field!("mismatch");
         let replaced: Option<(u64, i64, Vec<String>)> = field!("replaced");
         let replaced_data = replaced.map(|(replaced_ms, mismatch, set_aside)| ReplacedData {
@@ -151,6 +155,7 @@ impl HandoffState {
             last_repair: field!("repaired"),
             digest_mismatch: mismatch.map(Zxid),
             replaced_data,
+            has_unfinished_log_line: unfinished_line.unwrap_or(false),
             logs: LogHandoff::parse(&logs.unwrap_or_default()),
         })
     }

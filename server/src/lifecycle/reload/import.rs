@@ -137,6 +137,10 @@ impl InheritedState {
 
         let corrupt = || io::Error::other("its list of file descriptors is corrupt");
         let handoff_state = HandoffState::decode(&state.extra).ok_or_else(corrupt)?;
+        if handoff_state.has_unfinished_log_line {
+            oxkeeper_monitor::logging::inherit_unfinished_line();
+        }
+
         let close_dropped = |DroppedConnection { fd, session, peer }: &DroppedConnection| {
             Ok(ClosedConnection::half_close(inherit_as(*fd)?, *session, *peer))
         };

@@ -45,6 +45,7 @@ pub(super) fn standalone_facts() -> Facts {
         connection_limits: Vec::new(),
         oversized_requests: None,
         sessions_ahead: Vec::new(),
+        dropped_log_lines: None,
         unserved_ports: Vec::new(),
         is_log_blocked: false,
         write_pending_since_ms: None,

@@ -238,6 +238,7 @@ impl Exec<'_> {
                 .mismatch()
                 .filter(|_| services.config.ensemble.is_none()),
             replaced_data: services.health.replacements.last(),
+            has_unfinished_log_line: oxkeeper_monitor::logging::has_unfinished_line(),
             auth_settings: revalidation::auth_settings(
                 &services.config,
                 &services.schemes,
