@@ -33,7 +33,7 @@ jobs:
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -x "## ${GITHUB_REF_NAME#v} ([0-9-]*)" CHANGELOG.md
-      - run: cargo xtask prerequisites packaging gssapi musl arm64
+      - run: cargo xtask prerequisites packaging gssapi arm64
       - run: cargo xtask dist --target x86_64 --target aarch64
       - uses: actions/upload-artifact@v4
         with:

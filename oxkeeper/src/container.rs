@@ -7,6 +7,7 @@
 
 mod client_tls;
 mod entrypoint;
+mod other_images;
 mod security_settings;
 mod variables;
 mod zk_server;

@@ -47,6 +47,10 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    if cfg!(target_feature = "crt-static") {
+        oxkeeper_kernel::use_builtin_name_services();
+    }
+
     let mut os_arguments = std::env::args_os();
     let invoked_as = os_arguments.next().unwrap_or_default().to_string_lossy().into_owned();
     let arguments: Result<Vec<_>, _> = os_arguments.map(OsString::into_string).collect();

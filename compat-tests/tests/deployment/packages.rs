@@ -715,7 +715,10 @@ fn static_binary_runs_in_an_empty_chroot() {
     fs::create_dir(&unpacked).expect("writable");
     run_ok("tar", &["xzf", text(&entries(&out, ".tar.gz")[0]), "-C", text(&unpacked)]);
     let found = run_ok("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
-    assert_notices(entries(&unpacked, "")[0].as_path(), &["aws-lc/LICENSE", "\nmusl: MIT\n"]);
+    assert_notices(
+        entries(&unpacked, "")[0].as_path(),
+        &["aws-lc/LICENSE", "\nglibc: LGPL-2.1-or-later\n"],
+    );
     let root = directory.path.join("root");
     fs::create_dir_all(root.join("etc")).expect("writable");
     fs::copy(found.trim(), root.join("oxkeeper")).expect("copy");

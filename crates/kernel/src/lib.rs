@@ -12,6 +12,7 @@ pub mod files;
 pub mod huge_pages;
 pub mod listeners;
 mod memory;
+mod name_services;
 pub mod process;
 pub mod resources;
 pub mod sockets;
@@ -21,6 +22,7 @@ pub use files::is_only_open_handle;
 pub use memory::{
     discard_pages, has_data_limit, limit_arenas, prefault_pages, return_freed_memory,
 };
+pub use name_services::use_builtin_name_services;
 
 use std::fs;
 use std::path::Path;

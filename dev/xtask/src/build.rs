@@ -6,7 +6,6 @@ use std::process::Command;
 use crate::arch::{Arch, add_rust_target};
 use crate::clients::target;
 use crate::dependencies::UNOPTIMISED;
-use crate::prerequisites::is_in_path;
 use crate::process::{cargo, execute, text};
 use crate::sysroot;
 
@@ -110,26 +109,17 @@ impl Build {
         Ok(directory.join("libzookeeper_mt.so").exists().then_some(directory))
     }
 
-    /// Builds the static program with musl if there is a C compiler for it, and Rust's target is
-    /// installed or can be. Otherwise it takes the static glibc, which resolves names by files and
-    /// DNS only (since 2.34).
+    /// Builds the static program with glibc. musl would ignore the DNS search list for some names
+    /// that ZooKeeper resolves.
     pub(crate) fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
-        let arch = self.arch;
-        let musl = format!("{}-unknown-linux-musl", arch.0);
-        // AWS-LC calls the C library, so it must be compiled with the headers of musl.
-        let variable = compiler_variable(&musl);
-        let candidates = [format!("{}-linux-musl-gcc", arch.0), arch.tool("musl-gcc")];
-        let compiler =
-            std::env::var(&variable).ok().or(candidates.into_iter().find(|name| is_in_path(name)));
-        let compiler = compiler.filter(|_| add_rust_target(&musl).is_ok());
-        let triple = if compiler.is_some() { musl } else { arch.triple()? };
-        println!("the static program is built for {triple}");
+        let triple = self.arch.triple()?;
+        self.arch.check_tools()?;
+        check_static_glibc(self.arch)?;
 
         // Other flags in the usual directory would replace the dynamically linked program.
         let directory = target().join("static");
         let mut build = self.cargo(root, SHIPPED, Some(&triple))?;
         build.args(["-p", "oxkeeper", "--target-dir"]).arg(&directory);
-        build.envs(compiler.map(|compiler| (variable, compiler)));
         let flags = std::env::var("RUSTFLAGS").unwrap_or_default();
         execute(build.env("RUSTFLAGS", format!("{flags} -C target-feature=+crt-static")))?;
         Ok(directory.join(triple).join(self.directory_name(SHIPPED)).join("oxkeeper"))
@@ -194,6 +184,30 @@ impl Build {
     fn directory_name<'a>(&self, profile: &'a str) -> &'a str {
         if self.is_debug { "debug" } else { profile }
     }
+}
+
+/// Fails if the C compiler's glibc is older than 2.34. A static program would then have to load the
+/// modules for `/etc/hosts` and DNS at run time, and would resolve no name in an image.
+fn check_static_glibc(arch: Arch) -> Result<(), String> {
+    let mut preprocess = Command::new(arch.tool("gcc"));
+    let macros =
+        text(preprocess.args(["-dM", "-E", "-include", "features.h", "-xc", "/dev/null"]))?;
+    let minor = macros.lines().find_map(|line| line.strip_prefix("#define __GLIBC_MINOR__ "));
+    match minor.and_then(|minor| minor.parse::<u32>().ok()) {
+        Some(minor @ ..34) => {
+            Err(format!("the static program needs glibc 2.34 or later; this machine has 2.{minor}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn is_static(program: &Path) -> Result<bool, String> {
+    Ok(!text(Command::new("readelf").arg("-lW").arg(program))?.contains("INTERP"))
+}
+
+/// Returns whether a static program's C library is glibc.
+pub(crate) fn contains_glibc(program: &Path) -> bool {
+    text(Command::new("grep").args(["-qF", "GLIBC_TUNABLES"]).arg(program)).is_ok()
 }
 
 fn compiler_variable(triple: &str) -> String {

@@ -101,8 +101,6 @@ static EXAMPLES: Prerequisite = Prerequisite {
     fetch: capi::fetch_linter,
     ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
 };
-/// Builds the static program with musl.
-pub(crate) static MUSL: Prerequisite = Prerequisite::packages("musl", &["musl-tools"]);
 /// Builds programs for arm64, and runs them.
 pub(crate) static ARM64: Prerequisite = Prerequisite {
     fetch: || crate::arch::add_rust_target("aarch64-unknown-linux-gnu"),
@@ -356,7 +354,6 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
 /// What the release check and the soak need besides.
 static FOR_SOAK: &[&Prerequisite] = &[
     &ARM64,
-    &MUSL,
     &KAFKA,
     &HBASE,
     &OLD_JAVA,

@@ -1,12 +1,13 @@
 //! `docker-entrypoint.sh`: prepares the directories and the configuration, and runs a command.
 
 use super::{
-    Variable, configuration_file, jaas_files, named_file, names_jaas_file, security_settings,
-    sourced_variables, variables,
+    Variable, configuration_file, jaas_files, named_file, names_jaas_file, other_images,
+    security_settings, sourced_variables, variables,
 };
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_datadir::initialize::{create_directories, sync_parent};
+use oxkeeper_java_text::properties;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, chown};
@@ -34,6 +35,17 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
     let is_root = rustix::process::geteuid().is_root();
     let drops_root = is_server && is_root;
 
+    let file = configuration_file(variable);
+    let generated = (!file.exists()).then(|| generate_zoo_cfg(variable)).transpose()?;
+    if starts_server {
+        let named = named_file(&arguments[1..], variable);
+        let data_dir = match generated.as_deref().filter(|_| named == file) {
+            Some(text) => data_dir_in(text),
+            None => PartialConfig::read(&named).ok().and_then(|config| config.data_dir),
+        };
+        other_images::check(data_dir.as_deref())?;
+    }
+
     let mut command = Command::new(&arguments[0]);
     command.args(&arguments[1..]);
     if drops_root {
@@ -46,9 +58,8 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
         command.uid(USER).gid(USER);
     }
 
-    let file = configuration_file(variable);
-    if !file.exists() {
-        generate_configuration(&file, variable, drops_root)?;
+    if let Some(text) = &generated {
+        write_configuration(&file, text, variable, drops_root)?;
     } else if starts_server && security_settings::requires_client_sasl(variable) {
         write_jaas_file(&file, variable, is_root)?;
     }
@@ -72,19 +83,41 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
     Err(Failure { exit_code: EXIT_CANNOT_RUN, message: format!("{}: {error}", arguments[0]) })
 }
 
+/// Returns the zoo.cfg that the variables describe. Those that it needs must be UTF-8, since leaving
+/// one out could disable a security setting.
+fn generate_zoo_cfg(variable: Variable<'_>) -> Result<String, Failure> {
+    let mut extra_lines = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let Some(name) = name.to_str() else { continue };
+        match value.to_str() {
+            Some(value) => extra_lines.extend(variables::generic_option_line(name, value)),
+            None if variables::is_read(name) => {
+                return Err(Failure::usage(format!("The variable {name} is not UTF-8")));
+            }
+            None => {}
+        }
+    }
+    Ok(variables::generate_zoo_cfg(variable, extra_lines.into_iter()))
+}
+
+/// Returns the last `dataDir` in the text of a zoo.cfg.
+fn data_dir_in(zoo_cfg: &str) -> Option<PathBuf> {
+    let entries = properties::parse(zoo_cfg.as_bytes()).ok()?;
+    let entry = entries.iter().rfind(|entry| entry.key == "dataDir")?;
+    Some(PathBuf::from(properties::trim(&entry.value)))
+}
+
 /// Writes zoo.cfg and, if SASL is enabled, a JAAS file beside it.
-fn generate_configuration(
+fn write_configuration(
     zoo_cfg: &Path,
+    text: &str,
     variable: Variable<'_>,
     needs_chown: bool,
 ) -> Result<(), Failure> {
     if let Some(jaas) = security_settings::jaas_content(variable)? {
         write_once(&zoo_cfg.with_file_name(security_settings::JAAS_FILE), &jaas, needs_chown)?;
     }
-
-    let extra_lines =
-        std::env::vars().filter_map(|(name, value)| variables::generic_option_line(&name, &value));
-    write_once(zoo_cfg, &variables::generate_zoo_cfg(variable, extra_lines), needs_chown)
+    write_once(zoo_cfg, text, needs_chown)
 }
 
 fn warn_of_unsupported_variables() {

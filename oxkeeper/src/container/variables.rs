@@ -75,17 +75,25 @@ pub(super) fn generic_option_line(name: &str, value: &str) -> Option<String> {
 /// `_SERVICE_` or `_PORT` are exempt, because Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and
 /// others if a Service is named `zoo`.
 pub(super) fn is_unsupported(name: &str) -> bool {
+    let looks_like_image_variable =
+        name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
+    looks_like_image_variable
+        && !is_read(name)
+        && !name.contains("_SERVICE_")
+        && !name.contains("_PORT")
+}
+
+/// Whether a variable configures the server.
+pub(super) fn is_read(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHER_VARIABLES.contains(&name)
             || security_settings::VARIABLES.contains(&name)
             || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
-    let is_read = is_known(name)
+    is_known(name)
         || name.strip_suffix(super::FILE_SUFFIX).is_some_and(is_known)
-        || name.starts_with(GENERIC_OPTION_PREFIX);
-    let looks_like_image_variable =
-        name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
-    looks_like_image_variable && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
+        || name.starts_with(GENERIC_OPTION_PREFIX)
+        || ["JVMFLAGS", "SERVER_JVMFLAGS"].contains(&name)
 }
 
 /// Returns a zoo.cfg made from the variables, and from further lines.

@@ -1,7 +1,8 @@
 //! `zkServer.sh`: the commands that make sense in a container.
 
 use super::{
-    Variable, client_tls, named_file, security_settings, server_auth_options, sourced_variables,
+    Variable, client_tls, named_file, other_images, security_settings, server_auth_options,
+    sourced_variables,
 };
 use crate::locate::{self, StatusTarget};
 use crate::{java, security, to_exit_code};
@@ -34,6 +35,10 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
 }
 
 fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
+    // The entrypoint checks this too, but a manifest may replace it.
+    let data_dir = PartialConfig::read(zoo_cfg).ok().and_then(|config| config.data_dir);
+    other_images::check(data_dir.as_deref())?;
+
     let set = sourced_variables(zoo_cfg, variable)?;
     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
 

@@ -149,3 +149,20 @@ fn cleanup_fails_if_it_cannot_delete_an_old_file() {
     assert!(deleted.status.success() && !files.join("log.2").exists(), "{deleted:?}");
     assert!(repeated.status.success() && repeated.stderr.is_empty(), "{repeated:?}");
 }
+
+#[test]
+fn the_entrypoint_ignores_only_unrelated_variables_that_are_not_utf_8() {
+    use std::os::unix::ffi::OsStrExt as _;
+    use std::os::unix::process::CommandExt as _;
+
+    for (name, code) in [("OWNER", 0), ("ZOO_CFG_ssl_keyStore_password", 2), ("JVMFLAGS", 2)] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        command.arg0("docker-entrypoint.sh").arg("true");
+        command.env("ZOOCFGDIR", directory.path()).env("ZOO_DATA_DIR", directory.path());
+        let output = command.env(name, std::ffi::OsStr::from_bytes(b"Ren\xe9")).output().unwrap();
+
+        assert_eq!(output.status.code(), Some(code), "{name}: {output:?}");
+        assert_eq!(directory.path().join("zoo.cfg").exists(), code == 0, "{name}");
+    }
+}

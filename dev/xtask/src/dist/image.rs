@@ -117,6 +117,13 @@ fn shared_libraries(binary: &Path) -> Vec<PathBuf> {
 /// Creates the files of an image: the binary, links with the names of the scripts, and `extras`,
 /// which are binaries or libraries of this machine.
 fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<StagingDir, String> {
+    if crate::build::is_static(program)? && !crate::build::contains_glibc(program) {
+        return Err(format!(
+            "{} is not linked with glibc, and would not resolve all names that ZooKeeper does",
+            program.display()
+        ));
+    }
+
     let stage = dist.stage("image")?;
     dist.install(&["program"], Layout::new(&stage.0, "/usr"), program)?;
     for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 
 use crate::arch::Arch;
+use crate::build;
 use crate::process::{cargo, output, text};
 use crate::stage::{StagingDir, files_below, read};
 
@@ -105,15 +105,14 @@ impl Notices {
 
     /// Adds the notices of this machine's glibc or musl, if a program contains one of them.
     pub(crate) fn add_static_libc(&mut self, program: &Path) -> Result<(), String> {
-        if text(Command::new("readelf").arg("-lW").arg(program))?.contains("INTERP") {
+        if !build::is_static(program)? {
             return Ok(());
         }
-        let mut search = Command::new("grep");
-        let (name, licence, files) =
-            match output(search.arg("-qF").arg("GLIBC_TUNABLES").arg(program)) {
-                Ok(_) => ("glibc", "LGPL-2.1-or-later", GLIBC_FILES),
-                Err(_) => ("musl", "MIT", MUSL_FILES),
-            };
+        let (name, licence, files) = if build::contains_glibc(program) {
+            ("glibc", "LGPL-2.1-or-later", GLIBC_FILES)
+        } else {
+            ("musl", "MIT", MUSL_FILES)
+        };
         let found: Vec<&Path> = files.iter().map(Path::new).filter(|file| file.exists()).collect();
         if found.is_empty() {
             return Err(format!(

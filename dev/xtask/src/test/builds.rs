@@ -7,7 +7,7 @@ use super::checks;
 use super::step::Step;
 use crate::build::SHIPPED;
 use crate::clients::target;
-use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, MUSL, PACKAGING};
+use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, PACKAGING};
 
 pub(super) const SHIPPED_BUILD: &str = "shipped build";
 pub(super) const ASSERTIONS_BUILD: &str = "assertions build";
@@ -38,7 +38,7 @@ pub(super) fn all() -> Vec<Step> {
             .needs(&[&COMPILERS])
             .build(),
         dist(GLIBC_BUILD, "deb").skip_without(&MICROMAMBA),
-        dist(STATIC_BUILD, "static").needs(&[&MUSL]),
+        dist(STATIC_BUILD, "static"),
         for_arm64(dist(ARM64_BUILD, "deb")).skip_without(&MICROMAMBA),
         for_arm64(dist(ARM64_STATIC_BUILD, "static")),
     ]
