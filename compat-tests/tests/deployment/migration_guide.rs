@@ -29,16 +29,19 @@ fn try_an_observer(deployment: &Deployment) {
         .replace("/var/lib/oxkeeper", &data.display().to_string())
         .replace("compatibleWith=3.5", &format!("compatibleWith={}", deployment.version))
         .replace("shadow", &host.to_string());
+    assert!(text.contains("clientPortAddress=127.0.0.1\n"), "{text}");
+    assert!(text.contains("admin.serverAddress=127.0.0.1\n"), "{text}");
+    text = text.replace("Address=127.0.0.1\n", &format!("Address={host}\n"));
     for (index, member) in deployment.members.iter().enumerate() {
         text = text.replace(&format!("=zk{}", index + 1), &format!("={}", member.address.ip()));
     }
-    text += &format!("clientPortAddress={host}\nadmin.enableServer=false\n");
+    text += "admin.enableServer=false\n";
     fs::create_dir(&data).unwrap();
     fs::write(data.join("myid"), "9\n").unwrap();
     fs::write(directory.path.join("zoo.cfg"), text).unwrap();
     let mut output = String::new();
     for block in guide::blocks(guide::TRY_AN_OBSERVER, "sh") {
-        let outcome = deployment.run(&machine, &block);
+        let outcome = deployment.run(&machine, &block.replace("localhost", &host.to_string()));
         assert_eq!(outcome.code, Some(0), "{block}{outcome:#?}");
         output += &outcome.output;
     }

@@ -184,7 +184,8 @@ impl Loader {
                 .push("standaloneEnabled=false requires at least one voting server.N".to_owned());
         } else if voters <= 1 && standalone_enabled && observers > 0 {
             self.problems.push(format!(
-                "{observers} observers are configured without an ensemble of voters"
+                "{observers} observers are configured without an ensemble of voters; with a single \
+                 voter, set standaloneEnabled=false"
             ));
         } else if voters == 1 && standalone_enabled {
             self.warn("only one server.N line: ignoring it and running standalone".to_owned());
