@@ -26,7 +26,7 @@ jobs:
       - uses: ./.github/actions/setup
       - run: sh .ci/run
       - if: failure() || cancelled()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ci-logs
           path: |

@@ -35,7 +35,7 @@ jobs:
           grep -x "## ${GITHUB_REF_NAME#v} ([0-9-]*)" CHANGELOG.md
       - run: cargo xtask prerequisites packaging gssapi arm64
       - run: cargo xtask dist --target x86_64 --target aarch64
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           if-no-files-found: error
@@ -56,7 +56,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
           path: dist

@@ -46,7 +46,7 @@ jobs:
         # Leaves time to upload the logs.
         timeout-minutes: 285
       - if: failure() || cancelled()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: soak-logs-${{ matrix.part }}
           path: |

@@ -14,8 +14,10 @@ mod zk_server;
 
 use crate::to_exit_code;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::Frontend;
 use oxkeeper_config::environment;
 use oxkeeper_driver::Properties;
+use oxkeeper_monitor::version;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -60,10 +62,7 @@ pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
         "zkCli.sh" => {
             let mut arguments = [&["cli".to_owned()], arguments].concat();
             insert_credentials(&mut arguments, &variable);
-            crate::commands::run(&arguments).unwrap_or_else(|| {
-                eprintln!("zkCli.sh: this build has no command line client");
-                ExitCode::FAILURE
-            })
+            oxkeeper_cli::main(arguments.split_off(1), &version::full(), Frontend::ZkCli)
         }
         _ => return None,
     })

@@ -52,7 +52,12 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
         "ZooKeeperMain" => {
             // The client's properties come before the class.
             let properties = flags.iter().filter(|flag| flag.starts_with("-D"));
-            return Some(oxkeeper_cli::main(properties.chain(rest).cloned(), &version::full()));
+            let arguments = properties.chain(rest).cloned();
+            return Some(oxkeeper_cli::main(
+                arguments,
+                &version::full(),
+                oxkeeper_cli::Frontend::ZkCli,
+            ));
         }
         "client.FourLetterWordMain" => four_letter_word_main(flags, rest),
         "server.auth.DigestAuthenticationProvider" => digest_authentication_provider(flags, rest),

@@ -22,5 +22,4 @@ for flag in $CLIENT_JVMFLAGS $JVMFLAGS; do
     @* | -XX:VMOptionsFile=*) files+=("$flag") ;;
   esac
 done
-[ "${#files[@]}" = 0 ] || exec "$OXKEEPER" "${files[@]}" org.apache.zookeeper.ZooKeeperMain "$@"
-exec "$OXKEEPER" cli "$@"
+exec "$OXKEEPER" "${files[@]}" org.apache.zookeeper.ZooKeeperMain "$@"

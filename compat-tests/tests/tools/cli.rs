@@ -38,7 +38,7 @@ enum Cli {
     /// Java's, the reference.
     Java,
     Oxkeeper,
-    /// Our `zkCli.sh`, which executes `oxkeeper cli`.
+    /// Our `zkCli.sh`, which executes the same client.
     Script,
 }
 

@@ -48,18 +48,31 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The name under which the client was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Frontend {
+    /// `oxkeeper cli`.
+    Oxkeeper,
+    /// `zkCli.sh`, which keeps ZooKeeper's exit code even where that hides a failure.
+    ZkCli,
+}
+
 /// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command
 /// `version` prints `version`.
 ///
 /// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid
 /// client configuration.
-pub fn main(arguments: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
-    let code = run(arguments, version);
+pub fn main(
+    arguments: impl IntoIterator<Item = String>,
+    version: &str,
+    frontend: Frontend,
+) -> ExitCode {
+    let code = run(arguments, version, frontend);
     interrupt::reset();
     ExitCode::from(code)
 }
 
-fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
+fn run(arguments: impl IntoIterator<Item = String>, version: &str, frontend: Frontend) -> u8 {
     let mut invocation =
         Invocation::parse(arguments).with_environment(|name| std::env::var(name).ok());
     let console = Arc::new(Console::new(invocation.is_json));
@@ -95,7 +108,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
         Ok(opened) => opened,
         Err(failure) => return fail(&console, &failure),
     };
-    let shell = Shell::new(target, session, console, version.to_owned(), is_terminal);
+    let shell = Shell::new(target, session, console, version.to_owned(), frontend, is_terminal);
     if command.is_empty() { shell.run_lines() } else { shell.run_single(command) }
 }
 

@@ -51,6 +51,21 @@ pub(crate) struct Target {
     pub credentials: Option<Credentials>,
 }
 
+impl Target {
+    /// Returns the prefix that the driver adds to each path.
+    pub(crate) fn chroot(&self) -> &str {
+        self.servers.find('/').map_or("", |at| &self.servers[at..])
+    }
+
+    /// Returns the length of a request that the server is expected to accept. A client's
+    /// `jute.maxbuffer` is often raised only for long responses, so it can only lower the default.
+    pub(crate) fn max_request_bytes(&self) -> usize {
+        let property = self.properties.get("jute.maxbuffer");
+        let own = property.and_then(|text| oxkeeper_java_text::number::decode(text).ok());
+        own.unwrap_or(usize::MAX).min(oxkeeper_proto::jute::DEFAULT_MAX_BUFFER as usize)
+    }
+}
+
 pub(crate) struct Session {
     zk: Arc<ZooKeeper>,
     changes: Mutex<Changes>,

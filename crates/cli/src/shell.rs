@@ -2,6 +2,7 @@
 //! line editor that completes commands and paths. A single command from the command line runs here,
 //! too.
 
+use crate::Frontend;
 use crate::commands::{self, CommonOptions, Context};
 use crate::console::Console;
 use crate::editor::LineEditor;
@@ -27,6 +28,7 @@ pub(crate) struct Shell {
     console: Arc<Console>,
     zone: Zone,
     version: String,
+    frontend: Frontend,
     /// The lines that were entered, by command number.
     history: BTreeMap<i32, String>,
     command_count: i32,
@@ -47,6 +49,7 @@ impl Shell {
         session: Session,
         console: Arc<Console>,
         version: String,
+        frontend: Frontend,
         is_terminal: bool,
     ) -> Self {
         Self {
@@ -55,6 +58,7 @@ impl Shell {
             console,
             zone: Zone::local(),
             version,
+            frontend,
             history: BTreeMap::new(),
             command_count: 0,
             last_tokens: None,
@@ -268,6 +272,8 @@ impl Shell {
         if let Some(command) = commands::find(name) {
             let context = Context {
                 session: &self.session,
+                target: &self.target,
+                frontend: self.frontend,
                 console: &self.console,
                 zone: &self.zone,
                 version: &self.version,

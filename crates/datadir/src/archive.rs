@@ -81,6 +81,8 @@ impl Archive {
             )));
         }
 
+        crate::backup::check_is_no_server_directory(directory)?;
+
         let to_failure = |error| Failure::of_file(directory, &error);
         disk.create_directories(directory).map_err(to_failure)?;
         let lock = disk.lock(&directory.join(names::LOCK)).map_err(to_failure)?;

@@ -81,22 +81,25 @@ impl Backup {
     /// Opens and locks a target, which may be empty or contain an earlier backup of this source.
     ///
     /// # Errors
-    /// The source is not a data directory, or has its logs elsewhere. The target is the source, in
-    /// use, or cannot be written.
+    /// The source is not a data directory, or has its logs elsewhere. The target is the source or
+    /// a server's, is in use, or cannot be written.
     pub fn open(source: Directories, target: &Path) -> Result<Self, Failure> {
         let disk = RealDisk::shared();
         check_is_data_directory(&disk, &source)?;
 
         let backup = target.to_owned();
         let target = backup.join(names::VERSION_DIRECTORY);
-        let create_error = |error: io::Error| Failure::of_file(&target, &error);
-        let copies = CopyDisk { readers: readers_of(&source)?, owner: Owner::Caller };
-        copies.create_directories(&target).map_err(create_error)?;
+        let existing = fs::canonicalize(&target).ok();
         let is_target =
-            |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
+            |directory: PathBuf| existing.is_some() && fs::canonicalize(directory).ok() == existing;
         if is_target(source.snapshots()) || is_target(source.logs()) {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
+        check_is_no_server_directory(&backup)?;
+
+        let create_error = |error: io::Error| Failure::of_file(&target, &error);
+        let copies = CopyDisk { readers: readers_of(&source)?, owner: Owner::Caller };
+        copies.create_directories(&target).map_err(create_error)?;
 
         // ZooKeeper takes no lock. If source and target were swapped, its open log would be moved
         // aside as an abandoned history.
@@ -297,6 +300,23 @@ impl Backup {
             Err(error) => Err(Failure::of_file(path, &error)),
         }
     }
+}
+
+/// Fails if a backup's target is a server's `dataDir` or its `version-2`. A stopped server holds no
+/// lock, but no backup has its id or its epoch files.
+pub(crate) fn check_is_no_server_directory(target: &Path) -> Result<(), Failure> {
+    for directory in [target.to_owned(), target.join(names::VERSION_DIRECTORY)] {
+        for name in [names::MY_ID, names::CURRENT_EPOCH, names::EPOCH_RECORD] {
+            if directory.join(name).exists() {
+                return Err(Failure::unexpected(format!(
+                    "{} is a server's directory: it has the file {name}. Check that --to names \
+                     the backup; to restore one, use `oxkeeper restore`",
+                    target.display()
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a source that is no data directory, or has its logs elsewhere.

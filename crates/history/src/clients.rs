@@ -239,9 +239,9 @@ impl SessionClients {
         let is_open = (connection.end_ms)
             .map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms.saturating_add(1));
 
-        // Take the client's last state from strictly before the transaction. An authentication in
-        // the same millisecond may have happened after the transaction.
-        let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
+        // Clients normally authenticate first and write at once, so an authentication within the
+        // tolerance counts, although it may have followed the transaction.
+        let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms <= latest_ms);
         let (_, client) = authenticated.unwrap_or(&connection.clients[0]);
         Some(LoggedConnection {
             begin_ms: connection.begin_ms,
@@ -285,8 +285,8 @@ mod tests {
         for (time_ms, expected) in [
             (90, None),
             (99, Some(&anonymous)),
-            (149, Some(&anonymous)),
-            (150, Some(&anonymous)),
+            (147, Some(&anonymous)),
+            (148, Some(&alice)),
             (151, Some(&alice)),
             (200, Some(&alice)),
             (201, Some(&alice)),

@@ -55,7 +55,12 @@ impl Cgroups {
         let mut cgroups = Vec::new();
         for (version, mount, path) in hierarchies {
             for ancestor in visible_path(&mount, path).ancestors() {
-                cgroups.push(Cgroup { directory: mount.join(ancestor), version });
+                // Only the host's v1 root has this file. That cgroup has no limit, and on older
+                // kernels a read of its `memory.stat` can take seconds.
+                let directory = mount.join(ancestor);
+                if !directory.join("release_agent").exists() {
+                    cgroups.push(Cgroup { directory, version });
+                }
             }
         }
         Self(cgroups)
@@ -215,5 +220,16 @@ mod tests {
         for file in ["memory.max", "memory/memory.limit_in_bytes"] {
             assert_eq!(read(&[(file, "1000\n")], ""), (Some(1000), None));
         }
+    }
+
+    #[test]
+    fn root_cgroup_of_a_v1_host_is_not_read() {
+        let files = [
+            ("memory/release_agent", ""),
+            ("memory/memory.stat", "hierarchical_memory_limit 5\n"),
+            ("memory/zk/memory.limit_in_bytes", "1000\n"),
+        ];
+        assert_eq!(read(&files, "4:memory:/zk\n").0, Some(1000));
+        assert_eq!(read(&files, "4:memory:/\n").0, None);
     }
 }

@@ -12,6 +12,7 @@ mod backup;
 use crate::{certs, history, manual, preflight, security, to_exit_code, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
+use oxkeeper_cli::Frontend;
 use oxkeeper_config::table;
 use oxkeeper_monitor::version;
 use std::path::Path;
@@ -47,7 +48,9 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "cli",
         about: "Run a zkCli.sh shell, or a single client command",
         arguments: manual::cli_arguments,
-        run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
+        run: Run::Raw(|rest| {
+            oxkeeper_cli::main(rest.to_vec(), &version::full(), Frontend::Oxkeeper)
+        }),
     },
     Subcommand {
         name: "status",

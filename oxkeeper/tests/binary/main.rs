@@ -4,6 +4,7 @@ mod admin_authorization;
 mod certs;
 mod command_line;
 mod data_copies;
+mod delete_all;
 mod diagnostics;
 mod edited_members;
 mod ensemble;

@@ -80,6 +80,7 @@ fn search_and_count(_case: &str, subject: Subject) {
             "2057\t5\t/app\n2048\t1\t/app/blob\n8\t1\t/app/config\n1\t2\t/app/locks\n",
         ),
         ("du -sh /app/locks /app/blob", "2.0K\t1\t/app/blob\n1\t2\t/app/locks\n"),
+        ("du -s --paths /app/blob", "2057\t1\t/app/blob\n"),
         ("du -s --inodes /app/blob /app/locks", "1\t2\t/app/locks\n2048\t1\t/app/blob\n"),
         ("du -s /app --json", "{\"bytes\":2057,\"path\":\"/app\",\"znodes\":5}\n"),
     ] {

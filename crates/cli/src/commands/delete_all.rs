@@ -1,6 +1,7 @@
 //! Deletes subtrees, and counts the deleted znodes for the report after a signal.
 
 use super::{Arguments, Context, walk};
+use crate::Frontend;
 use crate::failure::{CallError, Failure};
 use crate::interrupt;
 use crate::path;
@@ -16,6 +17,11 @@ use std::collections::VecDeque;
 const BATCHES_IN_FLIGHT: usize = 10;
 /// Number of deletes in a multi, unless `-b` is given.
 const DEFAULT_BATCH_SIZE: i32 = 1000;
+/// The bytes of a multi request without operations: its header, and the one that ends the list.
+const MULTI_BYTES: usize = 8 + 9;
+/// The bytes of a delete in a multi, apart from its path: a header, the length and the version.
+const DELETE_BYTES: usize = 9 + 4 + 4;
+const INCOMPLETE: &str = "Failed to delete some node(s) in the subtree!";
 
 pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let batch_size: i32 = arguments.parsed.value("b").map_or(Ok(DEFAULT_BATCH_SIZE), |size| {
@@ -42,7 +48,9 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     let result = if batch_size == 0 {
         paths.iter().try_for_each(|path| deletion.delete(path))
     } else {
-        deletion.delete_in_batches(&paths, batch_size);
+        let chroot_bytes = wire_text(context.target.chroot()).len();
+        let max_bytes = context.target.max_request_bytes();
+        deletion.delete_in_batches(&split(&paths, batch_size, chroot_bytes, max_bytes));
         Ok(())
     };
 
@@ -56,13 +64,39 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     interrupt::check()?;
 
     let is_complete = deleted == count;
-    if !is_complete {
-        context.console.error("Failed to delete some node(s) in the subtree!");
-    }
     if context.console.is_json() {
         context.console.value(&json!({"deleted": root, "count": count, "complete": is_complete}));
     }
+    match context.frontend {
+        _ if is_complete => {}
+        // ZooKeeper's zkCli reports this failure with the exit code 0.
+        Frontend::ZkCli => context.console.error(INCOMPLETE),
+        Frontend::Oxkeeper => return Err(Failure::refused(INCOMPLETE)),
+    }
     Ok(())
+}
+
+/// Divides the paths into batches of at most `max_count`, whose requests have at most `max_bytes`.
+/// A longer path gets a batch of its own.
+fn split(
+    mut paths: &[String],
+    max_count: usize,
+    chroot_bytes: usize,
+    max_bytes: usize,
+) -> Vec<&[String]> {
+    let mut batches = Vec::new();
+    while !paths.is_empty() {
+        let mut bytes = MULTI_BYTES;
+        let fitting = paths.iter().take(max_count).take_while(|path| {
+            bytes += DELETE_BYTES + chroot_bytes + wire_text(path).len();
+            bytes <= max_bytes
+        });
+
+        let (batch, rest) = paths.split_at(fitting.count().max(1));
+        batches.push(batch);
+        paths = rest;
+    }
+    batches
 }
 
 /// Deletes znodes, and counts the results.
@@ -82,9 +116,9 @@ impl Deletion<'_> {
     }
 
     /// Keeps several multis in flight. After a failure no further one is sent.
-    fn delete_in_batches(&mut self, paths: &[String], batch_size: usize) {
+    fn delete_in_batches(&mut self, batches: &[&[String]]) {
         let mut in_flight = VecDeque::new();
-        for batch in paths.chunks(batch_size) {
+        for batch in batches {
             if in_flight.len() == BATCHES_IN_FLIGHT
                 && let Some((pending, size)) = in_flight.pop_front()
                 && !self.await_batch(pending, size)

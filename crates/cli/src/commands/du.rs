@@ -21,7 +21,8 @@ pub(super) fn du(context: &Context<'_>, arguments: Arguments) -> Result<(), Fail
     // `max_depth` limits only which rows are printed. The total of a row includes all its
     // descendants, so the walk has no depth limit.
     let scan = Scan::start(context, "Counting");
-    let mut usage = Usage { max_depth, ..Usage::default() };
+    let mut usage =
+        Usage { max_depth, counts_paths: arguments.has_switch("paths"), ..Usage::default() };
     scan.walk(&options.operands[1..], usize::MAX, |batch| {
         for znode in batch {
             if let Some(code) = znode.error {
@@ -74,6 +75,7 @@ fn print_rows(
 #[derive(Default)]
 struct Usage {
     max_depth: usize,
+    counts_paths: bool,
     /// In the order of the walk, so parents precede their children.
     rows: Vec<Row>,
     /// The name of each row, or the path if it is a root.
@@ -106,6 +108,9 @@ impl Usage {
 
         let row = self.rows.last_mut().expect("the root has a row");
         row.bytes += znode.stat.as_ref().map_or(0, |stat| stat.data_length.max(0) as u64);
+        if self.counts_paths {
+            row.bytes += znode.path.len() as u64;
+        }
         row.znodes += 1;
     }
 

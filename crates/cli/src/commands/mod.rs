@@ -25,9 +25,10 @@ mod who;
 mod window;
 mod write;
 
+use crate::Frontend;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::session::{Session, Target};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable, ParseError, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::records::Stat;
@@ -37,6 +38,9 @@ use table::{EXTENSION_COMMANDS, ZKCLI_COMMANDS};
 /// The environment of a command.
 pub(crate) struct Context<'a> {
     pub session: &'a Session,
+    /// How the session was opened.
+    pub target: &'a Target,
+    pub frontend: Frontend,
     /// Standard output and standard error.
     pub console: &'a Console,
     /// Time zone for dates.

@@ -417,11 +417,14 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         disconnect::disconnect,
     ),
     Command {
-        switches: &[flag("inodes", "Sort by the number of znodes instead of bytes")],
+        switches: &[
+            flag("inodes", "Sort by the number of znodes instead of bytes"),
+            flag("paths", "Also count the bytes of each znode's path"),
+        ],
         ..command(
             "du",
             "Print the bytes of data and the number of znodes in each subtree, largest first",
-            "[-d depth] [-s] [-h] [--inodes] [path...]",
+            "[-d depth] [-s] [-h] [--inodes] [--paths] [path...]",
             "du -h -d 2 /",
             DU,
             Arity::Any,

@@ -138,9 +138,14 @@ fn parse_milestone(text: &str) -> Option<Milestone> {
     })
 }
 
-/// Reads the number in an epoch file: decimal digits, perhaps with a line end.
+/// Reads the number in an epoch file: decimal digits, perhaps with a line end and blank lines.
 pub(crate) fn parse_epoch(bytes: &[u8]) -> Option<i64> {
-    let digits = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+    let line_end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+    let (digits, rest) = bytes.split_at(line_end.unwrap_or(bytes.len()));
+    if !rest.trim_ascii().is_empty() {
+        return None;
+    }
+
     // The largest epoch has ten digits. Signs and leading zeros are rejected.
     let is_number = (1..=10).contains(&digits.len())
         && digits.iter().all(u8::is_ascii_digit)
@@ -152,4 +157,19 @@ pub(crate) fn parse_epoch(bytes: &[u8]) -> Option<i64> {
     // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
     let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
     Some(epoch.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_blank_lines_may_follow_an_epoch() {
+        for text in ["12", "12\n", "12\r\n", "12\r", "12\n\n", "12\r\n \t\r\n"] {
+            assert_eq!(parse_epoch(text.as_bytes()), Some(12), "{text:?}");
+        }
+        for text in ["", "\n", "\n12", "12 ", "12\n3", "1\r2", "12\n\0", "012\r\n"] {
+            assert_eq!(parse_epoch(text.as_bytes()), None, "{text:?}");
+        }
+    }
 }

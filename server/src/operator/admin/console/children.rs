@@ -11,6 +11,8 @@ use oxkeeper_tree::{OwnerKind, path_visit_cost};
 use std::collections::BTreeSet;
 
 const NAMES_PER_PAGE: usize = 200;
+/// The limit on the total length of a page's names, unless there is only one.
+const BYTES_PER_PAGE: usize = 1 << 20;
 /// Chunks of a child list to copy per acquisition of the tree lock: some thousand names.
 const CHUNKS_PER_SLICE: usize = 8;
 /// A slice ends early after this many bytes, because a long name fills a larger chunk.
@@ -174,6 +176,10 @@ struct PageBuilder<'a> {
     cursor: SortKey,
     /// The names nearest to the cursor. A child that is recreated during the pass may arrive twice.
     nearest: BTreeSet<SortKey>,
+    nearest_bytes: usize,
+    /// The nearest name that did not fit. A shorter name beyond it might fit, but would leave a
+    /// hole in the page.
+    excluded: Option<SortKey>,
     matching: usize,
     /// The matching names before the cursor, and the cursor itself when paging forwards.
     preceding: usize,
@@ -188,6 +194,8 @@ impl<'a> PageBuilder<'a> {
             is_backwards,
             cursor: SortKey::new(request.order, cursor),
             nearest: BTreeSet::new(),
+            nearest_bytes: 0,
+            excluded: None,
             matching: 0,
             preceding: 0,
         }
@@ -203,32 +211,34 @@ impl<'a> PageBuilder<'a> {
         if self.is_backwards {
             if key < self.cursor {
                 self.preceding += 1;
-                self.keep_if_among_last(key);
+                self.keep_if_near(key);
             }
         } else if key <= self.cursor {
             self.preceding += 1;
         } else {
-            self.keep_if_among_first(key);
+            self.keep_if_near(key);
         }
     }
 
-    fn keep_if_among_first(&mut self, key: SortKey) {
-        let has_room = self.nearest.len() < NAMES_PER_PAGE;
-        if has_room || self.nearest.last().is_some_and(|last| key < *last) {
-            self.nearest.insert(key);
+    fn keep_if_near(&mut self, key: SortKey) {
+        let is_too_far = |excluded: &SortKey| {
+            if self.is_backwards { key <= *excluded } else { key >= *excluded }
+        };
+        if self.excluded.as_ref().is_some_and(is_too_far) {
+            return;
         }
-        if self.nearest.len() > NAMES_PER_PAGE {
-            self.nearest.pop_last();
-        }
-    }
 
-    fn keep_if_among_last(&mut self, key: SortKey) {
-        let has_room = self.nearest.len() < NAMES_PER_PAGE;
-        if has_room || self.nearest.first().is_some_and(|first| key > *first) {
-            self.nearest.insert(key);
+        let bytes = key.name.len();
+        if self.nearest.insert(key) {
+            self.nearest_bytes += bytes;
         }
-        if self.nearest.len() > NAMES_PER_PAGE {
-            self.nearest.pop_first();
+
+        while self.nearest.len() > NAMES_PER_PAGE
+            || (self.nearest_bytes > BYTES_PER_PAGE && self.nearest.len() > 1)
+        {
+            self.excluded =
+                if self.is_backwards { self.nearest.pop_first() } else { self.nearest.pop_last() };
+            self.nearest_bytes -= self.excluded.as_ref().map_or(0, |key| key.name.len());
         }
     }
 
@@ -320,5 +330,22 @@ mod tests {
     #[test]
     fn child_that_is_recreated_during_the_pass_is_listed_once() {
         assert_eq!(select(&NATURAL, &["2", "1", "2"]).names, ["1", "2"]);
+    }
+
+    #[test]
+    fn pages_of_long_names_are_limited_by_bytes_and_have_no_holes() {
+        let lengths = [600_000, 1, 600_000, 1, 2_000_000, 1, 300_000, 300_000];
+        let sorted: Vec<String> =
+            lengths.iter().enumerate().map(|(at, it)| format!("{at}{}", "x".repeat(*it))).collect();
+        let ids = |page: Page| page.names.iter().map(|name| &name[..1]).collect::<String>();
+
+        for step in [1, 3, 5, 7] {
+            let names: Vec<&String> = (0..8).map(|at| &sorted[at * step % 8]).collect();
+            let bytes = PageRequest { order: Order::Bytes, ..NATURAL };
+            let after = |after| ids(select(&PageRequest { after, ..bytes }, &names));
+            let before = |before| ids(select(&PageRequest { before, ..bytes }, &names));
+            assert_eq!(["", "2", "4", "5"].map(after), ["01", "23", "4", "567"]);
+            assert_eq!(["9", "5", "4", "1"].map(before), ["567", "4", "123", "0"]);
+        }
     }
 }
