@@ -228,6 +228,22 @@ fn backup_with_a_wrong_directory_fails_and_loses_nothing() {
     server.terminate();
     server.restart();
     assert_eq!(count(&server, &["a", "b", "c"]), [2, 2, 2]);
+
+    for (index, file) in
+        ["myid", "version-2/currentEpoch", "version-2/oxkeeper.epochs"].iter().enumerate()
+    {
+        let stopped = format!("stopped-{index}");
+        let file = at(&stopped).join(file);
+        let parent = file.parent().unwrap();
+        fs::create_dir_all(parent).unwrap();
+        fs::write(&file, "1").unwrap();
+
+        let mut backup = Command::new(oxkeeper_binary());
+        backup.args(["backup", "--once", "--from", "backup", "--to", &stopped]);
+        let outcome = run(backup, &directory.path, "");
+        assert!(outcome.code == Some(1) && outcome.errors.contains("a server's"), "{outcome:?}");
+        assert_eq!(fs::read_dir(parent).unwrap().count(), 1, "nothing was written");
+    }
 }
 
 /// Sends half of an upload and then stops.

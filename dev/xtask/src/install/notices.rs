@@ -226,7 +226,8 @@ mod tests {
 
     #[test]
     fn the_notice_of_the_standard_library_names_its_crates() {
-        let directory = text(Command::new("rustc").arg("--print=target-libdir")).unwrap();
+        let directory =
+            text(std::process::Command::new("rustc").arg("--print=target-libdir")).unwrap();
         let notice = read(&workspace().join(RUST_NOTICE)).unwrap().replace('-', "_");
         let words: Vec<&str> = notice.split([' ', ',', '\n']).collect();
         // The compiler links these into tests and macros only, or they have no code.
