@@ -18,6 +18,15 @@ pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 /// Data of this length or more are near the default `jute.maxbuffer`.
 pub(crate) const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
+/// The name under which the client was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Frontend {
+    /// `oxkeeper cli`.
+    Oxkeeper,
+    /// `zkCli.sh`, which keeps ZooKeeper's exit code even where that hides a failure.
+    ZkCli,
+}
+
 /// An error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {

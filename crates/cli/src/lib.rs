@@ -35,6 +35,7 @@ mod tokens;
 mod top;
 
 pub use commands::is_extension_option;
+pub use failure::Frontend;
 pub use files::sync_stdout;
 pub use text::{escape_controls, for_terminal, permissions};
 
@@ -47,15 +48,6 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// The name under which the client was started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Frontend {
-    /// `oxkeeper cli`.
-    Oxkeeper,
-    /// `zkCli.sh`, which keeps ZooKeeper's exit code even where that hides a failure.
-    ZkCli,
-}
 
 /// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command
 /// `version` prints `version`.

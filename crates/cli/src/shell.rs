@@ -2,11 +2,10 @@
 //! line editor that completes commands and paths. A single command from the command line runs here,
 //! too.
 
-use crate::Frontend;
 use crate::commands::{self, CommonOptions, Context};
 use crate::console::Console;
 use crate::editor::LineEditor;
-use crate::failure::{EXIT_INTERRUPTED, Failure};
+use crate::failure::{EXIT_INTERRUPTED, Failure, Frontend};
 use crate::interrupt;
 use crate::manual;
 use crate::session::{Session, Target};

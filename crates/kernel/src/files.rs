@@ -14,6 +14,9 @@ pub use calls::{
 #[cfg(doc)]
 use std::fs::File;
 
+/// A pipe that polls as writable accepts this many bytes without blocking, and in one piece.
+pub const ATOMIC_PIPE_BYTES: usize = libc::PIPE_BUF;
+
 #[cfg(linux_calls)]
 mod calls {
     use rustix::fs::{Advice, AtFlags, MemfdFlags, SeekFrom, StatxFlags};

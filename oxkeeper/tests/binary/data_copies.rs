@@ -42,10 +42,10 @@ fn wait_for_log(ensemble: &Ensemble, text: &str) {
     wait_for(text, || fs::read_to_string(&log).ok()?.contains(text).then_some(()));
 }
 
-/// Runs a subcommand on the standalone server's zoo.cfg. Returns its exit code and output.
-fn run(ensemble: &Ensemble, subcommand: &str) -> (Option<i32>, String) {
+/// Runs the binary in the standalone server's directory. Returns its exit code and output.
+fn run(ensemble: &Ensemble, arguments: &str) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-    command.args([subcommand, "--config", "./zoo.cfg"]).current_dir(ensemble.home(2));
+    command.args(arguments.split(' ')).current_dir(ensemble.home(2));
     let output = command.output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
@@ -62,7 +62,7 @@ fn the_newest_snapshot_and_log_of_a_restarted_leader_have_all_data() {
     for kind in ["snapshot", "log"] {
         copy_to_standalone(&ensemble, &newest(&ensemble, kind));
     }
-    let (code, report) = run(&ensemble, "preflight");
+    let (code, report) = run(&ensemble, "preflight ./zoo.cfg");
     assert!(code == Some(0) && report.contains("digests match"), "{report}");
 
     ensemble.spawn(2);
@@ -92,18 +92,18 @@ fn a_standalone_server_reports_a_digest_mismatch_until_its_restart() {
     ensemble.kill_all();
     copy_to_standalone(&ensemble, &newest(&ensemble, "log"));
 
-    let (code, report) = run(&ensemble, "preflight");
+    let (code, report) = run(&ensemble, "preflight ./zoo.cfg");
     assert!(code == Some(1) && report.contains("PROBLEM  digest mismatch"), "{report}");
 
     ensemble.spawn(2);
     ensemble.create(2, "/served");
     ensemble.expect(2, "hlth", "\"digest-mismatch\"");
-    let (code, report) = run(&ensemble, "preflight");
+    let (code, report) = run(&ensemble, "preflight ./zoo.cfg");
     assert!(code == Some(0) && report.contains("digests were not checked"), "{report}");
 
     if cfg!(all(target_os = "linux", not(feature = "portable"))) {
         for _ in 0..2 {
-            assert_eq!(run(&ensemble, "reload").0, Some(0));
+            assert_eq!(run(&ensemble, &format!("reload --pid {}", ensemble.pid(2))).0, Some(0));
             ensemble.expect(2, "hlth", "\"digest-mismatch\"");
         }
     }

@@ -65,6 +65,10 @@ impl Ensemble {
             .collect()
     }
 
+    pub(crate) fn pid(&self, id: usize) -> u32 {
+        self.running[&id].id()
+    }
+
     pub(crate) fn kill(&mut self, id: usize) {
         self.running.remove(&id);
     }

@@ -1,8 +1,7 @@
 //! Deletes subtrees, and counts the deleted znodes for the report after a signal.
 
 use super::{Arguments, Context, walk};
-use crate::Frontend;
-use crate::failure::{CallError, Failure};
+use crate::failure::{CallError, Failure, Frontend};
 use crate::interrupt;
 use crate::path;
 use crate::session::{ANY_VERSION, CallResult, Session};

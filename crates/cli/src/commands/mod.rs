@@ -25,9 +25,8 @@ mod who;
 mod window;
 mod write;
 
-use crate::Frontend;
 use crate::console::Console;
-use crate::failure::Failure;
+use crate::failure::{Failure, Frontend};
 use crate::session::{Session, Target};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable, ParseError, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};

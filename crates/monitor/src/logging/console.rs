@@ -5,6 +5,7 @@
 //! processes share the descriptor's flags, so it cannot be made non-blocking.
 
 use oxkeeper_base::unpoisoned;
+use oxkeeper_kernel::files::ATOMIC_PIPE_BYTES;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::BorrowedFd;
 use rustix::fs::{FileType, fstat};
@@ -16,8 +17,6 @@ use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// `PIPE_BUF`. A pipe that polls as writable accepts this many bytes without blocking.
-const PIPE_CHUNK_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
 
 /// A standard stream.
 #[derive(Clone, Copy, Debug)]
@@ -223,7 +222,7 @@ impl Stream {
         if !self.poll(Duration::ZERO) {
             return Err(Errno::AGAIN);
         }
-        rustix::io::write(self.fd, &bytes[..bytes.len().min(PIPE_CHUNK_BYTES)])
+        rustix::io::write(self.fd, &bytes[..bytes.len().min(ATOMIC_PIPE_BYTES)])
     }
 
     /// Returns whether the stream has room, or an error, within the timeout.

@@ -401,8 +401,9 @@ fn a_joining_member_admits_a_client_only_after_applying_what_it_has_seen() {
     let (leader, [lagging, other]) = (world.leader(), world.followers());
     let (lagging, other) = (lagging.min(other), lagging.max(other));
     let writer = world.client(leader, 30_000);
+    world.send(writer, &create(1, "/earlier", 0));
     world.pause(lagging);
-    world.send(writer, &create(1, "/x", 0));
+    world.send(writer, &create(2, "/x", 0));
     let seen = world.members[other].tree.last_zxid().0;
 
     world.reset_links(lagging);
