@@ -62,6 +62,19 @@ pub fn inherit_unfinished_line() {
     console().inherit_unfinished_line();
 }
 
+/// Returns the number of dropped lines that the log has not reported yet.
+#[must_use]
+pub fn dropped_lines() -> u64 {
+    console().dropped_lines().map_or(0, |count| count.load(Ordering::Relaxed))
+}
+
+/// Adds the lines that the process before a reload has dropped to the next report.
+pub fn inherit_dropped_lines(inherited: u64) {
+    if let Some(count) = console().dropped_lines() {
+        count.fetch_add(inherited, Ordering::Relaxed);
+    }
+}
+
 /// Lets a panic abort the process even if nobody reads its message.
 fn guard_panic_message() {
     let print = std::panic::take_hook();

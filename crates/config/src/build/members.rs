@@ -100,11 +100,10 @@ impl Loader {
         });
 
         let had_client_port = files.members.get(&me).is_some_and(|line| line.client.is_some());
-        let recorded_version =
-            copy.as_ref().and_then(|copy| copy.configs().next()).map_or(0, |it| it.version);
+        let recorded = copy.as_ref().and_then(|copy| copy.configs().next()).cloned();
         let is_newer =
             self.dynamic_file.as_deref().is_some_and(|file| dynamic::is_newer(file, &path));
-        let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy, is_newer);
+        let mut known = MembershipRecord::begin(me, files, self.last_seen.take(), copy, is_newer);
 
         if known.is_from_record {
             self.warn(format!(
@@ -120,13 +119,21 @@ impl Loader {
                  intended, stop this server: it could found a second ensemble",
                 path.display()
             ));
-        } else if version < recorded_version {
+        } else if let Some(recorded) = recorded.filter(|recorded| version < recorded.version) {
+            let current_file = format!("{}.dynamic.{:x}", config_file.display(), recorded.version);
             self.warn(format!(
-                "{0} names an old dynamic file, with version {version:x}; the current version is \
-                 {recorded_version:x}. An election needs a quorum of both. Set dynamicConfigFile \
-                 to the current file, {0}.dynamic.{recorded_version:x}",
+                "{} names an old dynamic file, with version {version:x}, whose servers could found \
+                 a second ensemble. Set dynamicConfigFile to the current file, {current_file}",
                 config_file.display()
             ));
+
+            // The election also needs a quorum of the current members. `/zookeeper/config` names
+            // them too, but counts as another ensemble's if this server's address has changed. The
+            // file shows that the record is not a copy from another ensemble.
+            let is_latest = known.last_seen.as_ref().is_none_or(|it| it.version < recorded.version);
+            if is_latest && Path::new(&current_file).exists() {
+                known.last_seen = Some(recorded);
+            }
         }
 
         if !dynamic::is_writable(&files_directory) {

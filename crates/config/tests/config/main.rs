@@ -3,6 +3,7 @@
 mod certificate_ids;
 mod exit_codes;
 mod load;
+mod old_dynamic_file;
 mod partial_config;
 mod properties;
 mod random;

@@ -71,6 +71,10 @@ impl Console {
         }
     }
 
+    pub(super) fn dropped_lines(self) -> Option<&'static AtomicU64> {
+        self.stream().map(|stream| &stream.dropped_lines)
+    }
+
     fn stream(self) -> Option<&'static Stream> {
         STREAMS[self as usize]
     }

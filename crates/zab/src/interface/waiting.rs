@@ -158,8 +158,9 @@ impl Obstacle {
             ),
             Self::VoterInLaterEpoch(sid) => format!(
                 "compare the server list (the server.N lines) of this server with that of server \
-                 {sid}. To join its ensemble, list all of its voters and start them. To found \
-                 another ensemble, remove server {sid} from the list. Then restart this server"
+                 {sid}. To join its ensemble, stop this server, move its version-2 directory \
+                 aside, and list all voters. To found another ensemble, remove server {sid} from \
+                 the list. Then start this server again"
             ),
             Self::Gap => format!(
                 "restore the files (is the disk of dataLogDir mounted?), or start all other \

@@ -57,6 +57,8 @@ pub(super) struct HandoffState {
     pub replaced_data: Option<ReplacedData>,
     /// Whether the reader of the server's log has stopped in the middle of a line.
     pub has_unfinished_log_line: bool,
+    /// How many lines were dropped since that reader stopped.
+    pub dropped_log_lines: u64,
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
     /// contains. Releases up to 0.3.0 pass none.
     pub logs: LogHandoff,
@@ -104,6 +106,7 @@ impl HandoffState {
             "mismatch": self.digest_mismatch.map(|zxid| zxid.0),
             "replaced": replaced,
             "unfinished_line": self.has_unfinished_log_line,
+            "dropped_lines": self.dropped_log_lines,
             "logs": self.logs.to_text(),
         });
         handoff_state.to_string().into_bytes()
@@ -129,6 +132,7 @@ impl HandoffState {
         });
         let logs: Option<String> = field!("logs");
         let unfinished_line: Option<bool> = field!("unfinished_line");
+        let dropped_lines: Option<u64> = field!("dropped_lines");
         let mismatch: Option<i64> = field!("mismatch");
         let replaced: Option<(u64, i64, Vec<String>)> = field!("replaced");
         let replaced_data = replaced.map(|(replaced_ms, mismatch, set_aside)| ReplacedData {
@@ -156,6 +160,7 @@ impl HandoffState {
             digest_mismatch: mismatch.map(Zxid),
             replaced_data,
             has_unfinished_log_line: unfinished_line.unwrap_or(false),
+            dropped_log_lines: dropped_lines.unwrap_or(0),
             logs: LogHandoff::parse(&logs.unwrap_or_default()),
         })
     }

@@ -140,6 +140,7 @@ impl InheritedState {
         if handoff_state.has_unfinished_log_line {
             oxkeeper_monitor::logging::inherit_unfinished_line();
         }
+        oxkeeper_monitor::logging::inherit_dropped_lines(handoff_state.dropped_log_lines);
 
         let close_dropped = |DroppedConnection { fd, session, peer }: &DroppedConnection| {
             Ok(ClosedConnection::half_close(inherit_as(*fd)?, *session, *peer))

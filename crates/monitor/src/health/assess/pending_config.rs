@@ -9,12 +9,13 @@ use oxkeeper_zab::{JoinStep, Sid};
 
 /// Returns what to do about the wait that [`describe_wait`] has found.
 pub(super) fn remedy(ensemble: &EnsembleFacts) -> String {
-    // After a start with an old dynamic file, the current configuration counts as pending.
+    // After a start with an old dynamic file, the current configuration counts as pending. Only a
+    // committed configuration has a file with its version.
     let has_dynamic_file = ensemble.config.version != 0 && !ensemble.has_auto_reconfig;
     let old_file_advice = match &ensemble.pending_config {
         Some(pending) if has_dynamic_file => format!(
-            "If zoo.cfg names an old dynamic file, set dynamicConfigFile to the current one, \
-             zoo.cfg.dynamic.{:x}, and restart. ",
+            "If any member has a file that ends in .dynamic.{:x}, this server names an old dynamic \
+             file: set dynamicConfigFile to that current one, and restart. ",
             pending.version
         ),
         _ => String::new(),

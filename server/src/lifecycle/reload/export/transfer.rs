@@ -239,6 +239,7 @@ impl Exec<'_> {
                 .filter(|_| services.config.ensemble.is_none()),
             replaced_data: services.health.replacements.last(),
             has_unfinished_log_line: oxkeeper_monitor::logging::has_unfinished_line(),
+            dropped_log_lines: oxkeeper_monitor::logging::dropped_lines(),
             auth_settings: revalidation::auth_settings(
                 &services.config,
                 &services.schemes,
