@@ -27,6 +27,7 @@ pub mod four_letter;
 pub mod guide;
 pub mod hadoop_guide;
 pub mod http;
+pub mod interrupted_election;
 pub mod kdc;
 pub mod load;
 pub mod mask;

@@ -12,6 +12,7 @@ use std::process::Command;
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
+use oxkeeper_compat_tests::interrupted_election;
 use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::released::{self, PREVIOUS_VERSION, run_ok};
 use oxkeeper_compat_tests::subject::{
@@ -74,6 +75,12 @@ fn upgrade_and_rollback_under_load_lose_no_write() {
         }
     }
     rollout.end();
+}
+
+#[test]
+#[ignore = "needs the repository's history, and minutes to build the previous release"]
+fn the_previous_release_loses_nothing_after_a_power_cut_during_an_election() {
+    interrupted_election::assert_nothing_is_lost(Subject::Oxkeeper, Some(&previous_binary()));
 }
 
 /// An ensemble under load, and a client that does nothing but hold an ephemeral znode.

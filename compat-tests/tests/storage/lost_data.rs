@@ -6,7 +6,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
-use oxkeeper_compat_tests::{cases, reload};
+use oxkeeper_compat_tests::{cases, interrupted_election, reload};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,6 +38,13 @@ fn wait_for_log(ensemble: &Ensemble, index: usize, messages: &[&str]) {
         let log = ensemble.members[index].server.log();
         messages.iter().any(|messages| log.contains(messages))
     });
+}
+
+#[test]
+fn oxkeeper_and_zookeeper_lose_nothing_after_a_power_cut_during_an_election() {
+    for subject in [Subject::Oxkeeper, Subject::Java39] {
+        interrupted_election::assert_nothing_is_lost(subject, None);
+    }
 }
 
 #[test]

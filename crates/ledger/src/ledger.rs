@@ -174,7 +174,9 @@ impl Ledger {
         let running = RunningTree::new(applied, release);
         match step {
             DiskStep::SaveAccepted(epoch) => {
-                epoch_outcome("acceptedEpoch", self.store().epochs().set_accepted(epoch))
+                let store = self.store();
+                let has_lost_log = !matches!(store.lost_log(), Ok(None));
+                epoch_outcome("acceptedEpoch", store.epochs().set_accepted(epoch, has_lost_log))
             }
             DiskStep::AnnounceEpoch(epoch) => {
                 // The first transaction of a later epoch is logged next, so check now that no log

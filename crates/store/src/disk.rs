@@ -187,6 +187,11 @@ pub trait DiskFile: Send + Sync {
     fn free_bytes(&self) -> Option<u64> {
         None
     }
+    /// Whether the file is on a simulated disk, whose operations must happen in a reproducible
+    /// order.
+    fn is_simulated(&self) -> bool {
+        false
+    }
     /// Whether the file is known to have no name any more.
     fn is_unlinked(&self) -> bool {
         false

@@ -85,10 +85,10 @@ pub(crate) const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 /// default `maxSessionTimeout`, so the sessions of dead clients expire between two elections.
 pub(crate) const LEADER_PAUSE_TTL_MS: u64 = 60_000;
 
-/// The number of fsyncs that a server performs one after the other to join a new leader: one of the
-/// file and one of its directory, for each of `acceptedEpoch`, `oxkeeper.epochs` and
-/// `currentEpoch`.
-pub(crate) const ELECTION_FSYNCS: u64 = 6;
+/// For how many fsyncs a follower with a slow disk waits longer for a silent leader. An election
+/// takes only three, but a shorter wait would start elections during pauses that ZooKeeper waits
+/// out, and the replaced leader needs many more fsyncs to rejoin.
+pub(crate) const SLOW_DISK_FSYNCS: u64 = 6;
 
 /// A follower with a slow disk waits longer for a silent leader, because an election would be slow
 /// too. This is the upper limit of that wait. If the leader is dead, the wait is added to the slow

@@ -144,6 +144,10 @@ struct LossyFile {
 }
 
 impl DiskFile for LossyFile {
+    fn is_simulated(&self) -> bool {
+        true
+    }
+
     fn size(&self) -> io::Result<u64> {
         self.file.size()
     }

@@ -185,7 +185,7 @@ pub(crate) fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
     let epoch = i64::from(zxid.epoch());
     store
         .epochs()
-        .set_accepted(epoch)
+        .set_accepted(epoch, false)
         .and_then(|()| store.epochs().set_current(epoch))
         .expect("a disk without faults");
     drop(store);

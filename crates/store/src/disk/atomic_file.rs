@@ -1,9 +1,10 @@
 //! Replaces a file so that a crash leaves either the old content or the whole new one.
 
-use crate::disk::{DiskFile, DiskRef, OpenMode};
+use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
 use crate::names;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::thread;
 
 /// Replaces a small file atomically and durably: writes a temporary file, fsyncs and renames it,
 /// and fsyncs the directory.
@@ -13,8 +14,12 @@ pub fn write_atomically(
     name: &str,
     bytes: &[u8],
 ) -> io::Result<()> {
-    let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
-    replace(disk, directory, &temporary, name, bytes)
+    replace(disk, directory, &temporary_path(directory, name), name, bytes)
+}
+
+/// Returns the temporary file through which [`write_atomically`] replaces `name`.
+pub(crate) fn temporary_path(directory: &Path, name: &str) -> PathBuf {
+    directory.join(format!("{}{name}", names::TEMPORARY_PREFIX))
 }
 
 /// Does the same as [`write_atomically`] with a temporary name of the caller's choice.
@@ -55,6 +60,43 @@ pub(crate) fn write_durably(
     };
     write().inspect_err(|_| {
         let _ = disk.remove(path);
+    })
+}
+
+/// Creates small files and fsyncs them concurrently, which takes about as long as one fsync.
+/// Nothing is left of them after an error.
+pub(crate) fn write_durably_together(disk: &DiskRef, files: &[(&Path, &str)]) -> io::Result<()> {
+    let write = || -> io::Result<()> {
+        let mut written = Vec::new();
+        for (path, text) in files {
+            let file = disk.open(path, OpenMode::Create)?;
+            file.write_all_at(text.as_bytes(), 0)?;
+            written.push(file);
+        }
+        sync_together(&written)
+    };
+    write().inspect_err(|_| {
+        for (path, _) in files {
+            let _ = disk.remove(path);
+        }
+    })
+}
+
+fn sync_together(files: &[FileRef]) -> io::Result<()> {
+    if files.iter().any(|file| file.is_simulated()) {
+        return files.iter().try_for_each(|file| file.sync_data());
+    }
+
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for file in files {
+            match thread::Builder::new().spawn_scoped(scope, || file.sync_data()) {
+                Ok(thread) => threads.push(thread),
+                // The process has reached its limit of threads.
+                Err(_) => file.sync_data()?,
+            }
+        }
+        threads.into_iter().try_for_each(|thread| thread.join().expect("an fsync does not panic"))
     })
 }
 

@@ -806,6 +806,10 @@ impl DiskFile for SimFile {
         })
     }
 
+    fn is_simulated(&self) -> bool {
+        true
+    }
+
     fn id(&self) -> Option<FileId> {
         // Every file reuses one inode number, which is the worst case.
         Some(FileId { inode: 1, created_ns: self.inode })

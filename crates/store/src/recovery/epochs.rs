@@ -12,6 +12,9 @@
 //! *catch-up* is the synchronisation with a leader. An *announcement* is the file
 //! `currentEpoch.tmp`; see [`EpochFiles::announce_current`].
 
+mod election;
+
+use self::election::{ElectionState, History};
 use crate::disk::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
@@ -116,8 +119,9 @@ fn compare_with_logs(
         found.mark_at_last_committed = mark_at(committed.zxid);
     }
 
-    if accepted == Some(record.accepted) {
-        // Nobody else has promised an epoch here since, so the record describes these logs.
+    if accepted == Some(record.accepted) || accepted == Some(record.next.max(record.accepted)) {
+        // Nobody else has promised an epoch here since, so the record describes these logs. `next`
+        // is higher if a member with a hole has crashed in `set_accepted`.
         found.missing = find_hole(logged, record);
     } else if found.mark_at_last_committed == Mark::UNKNOWN
         && record.last_committed.is_some_and(|committed| logged.spans(committed.zxid))
@@ -150,7 +154,7 @@ pub struct EpochFiles {
     /// `oxkeeper.logdir`, which startup updates together with the epoch files.
     log_directory: Option<LogDirectory>,
     /// Locked while the record is read, changed and written back.
-    changing: Arc<Mutex<()>>,
+    changing: Arc<Mutex<ElectionState>>,
 }
 
 impl EpochFiles {
@@ -181,7 +185,7 @@ impl EpochFiles {
         logged: &LogSummary,
         mark_at: impl FnOnce(Zxid) -> Mark,
     ) -> Result<Epochs, EpochError> {
-        let _changing = self.lock();
+        let mut state = self.lock();
         let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
         let mut record = self.read_record();
         if let Some(record) = &mut record {
@@ -233,7 +237,10 @@ impl EpochFiles {
 
         // With a gap nothing is written. The old record is the evidence, and each start must find
         // the gap again until a leader has filled it (`gap-has-no-vote`).
-        if standing != Standing::Gap {
+        *state = ElectionState::default();
+        if standing == Standing::Gap {
+            state.history = History::Gap;
+        } else {
             self.write_classification(files, &new, logged)
                 .map_err(|error| EpochError::Io(self.write_failed("The epoch files", &error)))?;
         }
@@ -403,98 +410,6 @@ impl EpochFiles {
         }
     }
 
-    /// Promises an epoch, durably.
-    ///
-    /// # Errors
-    /// When the disk fails. The promise must not be sent.
-    pub fn set_accepted(&self, epoch: i64) -> io::Result<()> {
-        // The file comes before the record. A crash in between leaves the file ahead, and the next
-        // start takes the higher number. In the other order it would leave the file behind the
-        // record, which looks like a restored backup, and the member would count as new.
-        self.write_accepted(epoch)?;
-
-        // Only the update of the record needs the lock. Taking it after `acceptedEpoch` is written
-        // means that the periodic update of the record need not wait for that write.
-        let _changing = self.lock();
-
-        // The promised epoch usually becomes the current one, so store it as the record's `next`
-        // now. Otherwise `set_current` would have to write the record, with two fsyncs for which
-        // the election waits. `next` has no effect until `currentEpoch` has that number.
-        self.change_record(|record| {
-            debug_assert!(epoch >= record.accepted, "epochs-in-order: a promise only grows");
-            record.accepted = epoch;
-            record.next = epoch;
-        })
-    }
-
-    /// Announces an epoch durably, before its first transaction is logged. Java refuses to start on
-    /// a log that is ahead of `currentEpoch`, unless the epoch is announced. So either server can
-    /// start after a crash at any moment until [`EpochFiles::set_current`].
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn announce_current(&self, epoch: i64) -> io::Result<()> {
-        // The log may already depend on an earlier announcement. Writing in place could leave an
-        // empty file after a crash, so the file is replaced atomically.
-        write_atomically(
-            &self.disk,
-            &self.directory,
-            CURRENT_TEMPORARY,
-            epoch.to_string().as_bytes(),
-        )
-    }
-
-    /// Returns the announced epoch; `None` once it has become the current one.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
-    pub fn announced(&self) -> Result<Option<i64>, EpochError> {
-        self.read(CURRENT_TEMPORARY)
-    }
-
-    /// Returns whether Java would start on a history that ends with `last`. It refuses one that is
-    /// ahead of `currentEpoch`, unless the epoch was announced.
-    #[cfg(feature = "sim")]
-    pub fn can_zookeeper_start(&self, last: Zxid) -> bool {
-        let reaches = |name| {
-            self.read(name).ok().flatten().is_some_and(|epoch| epoch >= i64::from(last.epoch()))
-        };
-        last.0 <= 0
-            || !self.disk.exists(&self.directory.join(CURRENT)).unwrap_or(true)
-            || reaches(CURRENT)
-            || reaches(CURRENT_TEMPORARY)
-    }
-
-    /// Sets the current epoch. The server is about to lead in that epoch or has caught up with its
-    /// leader, and the whole history must be durable. From here on the member is no longer new.
-    ///
-    /// # Errors
-    /// When the disk fails. NEWLEADER must not be acknowledged.
-    pub fn set_current(&self, epoch: i64) -> io::Result<()> {
-        let _changing = self.lock();
-        let before = self.record_or_files();
-
-        // First store the new epoch as the record's `next`. A crash during the following write can
-        // leave either number in `currentEpoch`, and startup ignores a number that the record does
-        // not list (`vote-epoch-is-proven`). Usually `set_accepted` has stored it already, and
-        // nothing is written. The exceptions are a server that has restarted since, and one that
-        // follows a leader whose epoch is below its promise.
-        self.update_record(&EpochRecord { next: epoch, ..before.clone() })?;
-        self.write_current(epoch)?;
-
-        // An election waits for this function, so the record is not written again if that can be
-        // avoided. After a crash, a higher `currentEpoch` proves that the catch-up was complete
-        // (see `read_record`), and the next `record_committed` updates the record. Only a new
-        // member whose epoch has not grown lacks that proof, and would count as new again.
-        if before.is_new && epoch <= before.current {
-            self.change_record(|record| {
-                record.current = epoch;
-                record.is_new = false;
-            })?;
-        }
-        Ok(())
-    }
-
     /// Records the last committed transaction and the first transaction of each epoch. `server` is
     /// the id of a member; a standalone server has none.
     ///
@@ -597,7 +512,7 @@ impl EpochFiles {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, ()> {
+    fn lock(&self) -> MutexGuard<'_, ElectionState> {
         unpoisoned(self.changing.lock())
     }
 
@@ -607,10 +522,14 @@ impl EpochFiles {
     }
 
     fn write_current(&self, epoch: i64) -> io::Result<()> {
-        // The announcement goes only when `currentEpoch` is durable. A crash in the other order
-        // would leave a log whose epoch neither file has, and Java would not start. The removal
-        // needs no fsync, since an announcement by itself claims nothing.
         write_atomically(&self.disk, &self.directory, CURRENT, epoch.to_string().as_bytes())?;
+        self.remove_announcement()
+    }
+
+    /// Removes `currentEpoch.tmp`. `currentEpoch` must be durable: a crash in the other order would
+    /// leave a log whose epoch neither file has, and Java would not start. The removal needs no
+    /// fsync, since an announcement by itself claims nothing.
+    fn remove_announcement(&self) -> io::Result<()> {
         match self.disk.remove(&self.directory.join(CURRENT_TEMPORARY)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -656,12 +575,6 @@ impl EpochFiles {
         let read = |name| self.read(name).ok().flatten().unwrap_or(0);
         let current = read(CURRENT);
         EpochRecord { accepted: read(ACCEPTED), current, next: current, ..EpochRecord::default() }
-    }
-
-    fn change_record(&self, change: impl FnOnce(&mut EpochRecord)) -> io::Result<()> {
-        let mut record = self.record_or_files();
-        change(&mut record);
-        self.write_record(&record)
     }
 
     /// Writes the record unless the file already has these bytes.

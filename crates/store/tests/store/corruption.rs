@@ -350,7 +350,7 @@ fn a_corrupt_epoch_file_is_detected_or_harmless() {
     let disk = SimDisk::new();
     let opened = open(&disk).unwrap();
     let epochs = opened.store.epochs();
-    epochs.set_accepted(127).unwrap();
+    epochs.set_accepted(127, false).unwrap();
     epochs.set_current(127).unwrap();
     drop(opened);
     let files = files_of(&disk);

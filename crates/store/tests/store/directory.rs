@@ -11,7 +11,6 @@ use oxkeeper_store::{
     Directories, EpochFiles, LogSummary, OpenError, OpenOptions, RealDisk, StartupFindings, Store,
     mark_as_new_member,
 };
-use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::Path;
 
@@ -402,9 +401,9 @@ fn load_epochs(epochs: &EpochFiles, last: Zxid) -> (i64, i64, Standing) {
 fn an_announced_epoch_takes_effect_with_its_first_transaction() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.set_accepted(2).unwrap();
+    epochs.set_accepted(2, false).unwrap();
     epochs.announce_current(2).unwrap();
     for seed in 0..20 {
         let disk = disk.fork();
@@ -425,7 +424,7 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
     assert_eq!(load_epochs(&fresh, Zxid(0)), (0, 0, Standing::New));
     // A new member that dies in its first synchronisation has not got the epoch that it was being
     // synchronised for.
-    fresh.set_accepted(3).unwrap();
+    fresh.set_accepted(3, false).unwrap();
     fresh.announce_current(3).unwrap();
     assert_eq!(load_epochs(&fresh, Zxid(0)), (3, 0, Standing::New));
     assert_eq!(load_epochs(&fresh, Zxid::new(2, 7)), (3, 2, Standing::New));
@@ -435,9 +434,9 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
 fn a_current_epoch_that_was_never_accepted_is_ignored() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.set_accepted(4).unwrap();
+    epochs.set_accepted(4, false).unwrap();
     let (last, current) = (Zxid::new(1, 5), Path::new("/data/version-2/currentEpoch"));
     disk.corrupt_byte(current, 0, |byte| byte ^ 2);
     assert_eq!(shared(&disk).read(current).unwrap(), b"3");
@@ -460,7 +459,7 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
 fn the_epoch_record_written_at_startup_detects_later_corruption() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
     disk.put(Path::new("/data/version-2/acceptedEpoch"), b"3");
     let last = Zxid::new(1, 5);
@@ -478,9 +477,9 @@ fn a_current_epoch_that_changes_to_the_pending_promise_is_detected_only_after_a_
     for (has_restarted, expected) in [(false, 3), (true, 1)] {
         let disk = SimDisk::new();
         let epochs = open(&disk).unwrap().store.epochs();
-        epochs.set_accepted(1).unwrap();
+        epochs.set_accepted(1, false).unwrap();
         epochs.set_current(1).unwrap();
-        epochs.set_accepted(3).unwrap();
+        epochs.set_accepted(3, false).unwrap();
         if has_restarted {
             load_epochs(&epochs, last);
         }
@@ -491,64 +490,11 @@ fn a_current_epoch_that_changes_to_the_pending_promise_is_detected_only_after_a_
 }
 
 #[test]
-fn an_election_takes_six_fsyncs() {
-    let disk = SimDisk::new();
-    let epochs = open(&disk).unwrap().store.epochs();
-    load_epochs(&epochs, Zxid(0));
-
-    for epoch in 1..=3 {
-        let before = disk.counts().syncs;
-        epochs.set_accepted(epoch).unwrap();
-        assert_eq!(disk.counts().syncs - before, 4);
-        epochs.set_current(epoch).unwrap();
-        assert_eq!(disk.counts().syncs - before, 6);
-    }
-}
-
-#[test]
-fn a_crash_during_an_election_leaves_the_old_or_new_epochs() {
-    let last = Zxid::new(1, 5);
-    for restarts_after_promise in [false, true] {
-        let disk = SimDisk::new();
-        let epochs = open(&disk).unwrap().store.epochs();
-        epochs.set_accepted(1).unwrap();
-        epochs.set_current(1).unwrap();
-
-        let mut found = BTreeSet::new();
-        for (operation, seed) in (0..60).flat_map(|operation| [(operation, 0), (operation, 1)]) {
-            let disk = disk.fork();
-            let epochs = open(&disk).unwrap().store.epochs();
-            if restarts_after_promise {
-                epochs.set_accepted(2).unwrap();
-                load_epochs(&epochs, last);
-            }
-
-            disk.cut_power_before(operation);
-            let has_promised = restarts_after_promise || epochs.set_accepted(2).is_ok();
-            let has_acknowledged = has_promised && epochs.set_current(2).is_ok();
-            disk.crash();
-            disk.power_cut(2 * operation + seed);
-
-            let epochs = open(&disk).unwrap().store.epochs();
-            assert!(epochs.can_zookeeper_start(last), "before operation {operation}");
-            let (accepted, current, standing) = load_epochs(&epochs, last);
-            assert_eq!(standing, Standing::Whole, "before operation {operation}");
-            assert!(accepted == 2 || !has_promised, "before operation {operation}");
-            assert!(current == 2 || !has_acknowledged, "before operation {operation}");
-            found.insert((accepted, current));
-        }
-
-        found.extend(restarts_after_promise.then_some((1, 1)));
-        assert_eq!(found, BTreeSet::from([(1, 1), (2, 1), (2, 2)]));
-    }
-}
-
-#[test]
 fn a_promise_alone_does_not_make_a_new_member_whole() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
     load_epochs(&epochs, Zxid(0));
-    epochs.set_accepted(3).unwrap();
+    epochs.set_accepted(3, false).unwrap();
     epochs.record_committed(Some(1), Milestone::default(), &EpochStarts::default(), None).unwrap();
 
     assert_eq!(load_epochs(&epochs, Zxid(0)), (3, 0, Standing::New));
@@ -559,9 +505,9 @@ fn a_promise_alone_does_not_make_a_new_member_whole() {
 fn a_current_epoch_below_the_promise_is_recorded() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.set_accepted(5).unwrap();
+    epochs.set_accepted(5, false).unwrap();
     epochs.set_current(3).unwrap();
 
     assert_eq!(load_epochs(&epochs, Zxid::new(1, 5)), (5, 3, Standing::Whole));
@@ -573,7 +519,7 @@ fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
     let store = open(&disk).unwrap().store;
     let committed = Milestone { zxid: Zxid(30), mark: store.mark_at(Zxid(30)) };
     let epochs = store.epochs();
-    epochs.set_accepted(3).unwrap();
+    epochs.set_accepted(3, false).unwrap();
     epochs.set_current(3).unwrap();
     epochs.record_utf8_epoch(3).unwrap();
     epochs.record_utf8_epoch(2).unwrap();
@@ -622,7 +568,7 @@ fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
 fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
     let disk = filled_directory(&[]);
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
     epochs
         .record_committed(
@@ -692,7 +638,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     };
     assert_eq!(load(&disk, 1).standing, Standing::New, "a single server's files");
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
     epochs.record_committed(Some(1), committed, &EpochStarts::for_empty_history(), None).unwrap();
     let loaded = load(&disk, 1);
@@ -767,7 +713,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
 fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
     let (disk, point) = (SimDisk::new(), Zxid::new(1001, 0));
     let mut store = open(&disk).unwrap().store;
-    store.epochs().set_accepted(1).unwrap();
+    store.epochs().set_accepted(1, false).unwrap();
     // ZooKeeper was the last to run here.
     for name in ["acceptedEpoch", "currentEpoch"] {
         disk.put(&Path::new(DIRECTORY).join(name), b"2000");
@@ -786,7 +732,7 @@ fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
     for is_replaced in [false, true] {
         let disk = disk.fork();
         let mut store = open(&disk).unwrap().store;
-        store.epochs().set_accepted(2001).unwrap();
+        store.epochs().set_accepted(2001, false).unwrap();
         if is_replaced {
             let name = format!("snapshot.{point:x}");
             let bytes = shared(&disk).read(&Path::new(DIRECTORY).join(&name)).unwrap();
@@ -809,7 +755,7 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
     log.sync().unwrap();
     drop(log);
     let epochs = open(&disk).unwrap().store.epochs();
-    epochs.set_accepted(1).unwrap();
+    epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
     epochs
         .record_committed(
@@ -927,7 +873,7 @@ fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
     };
     let disk = filled_directory(&[]);
     let mut store = open(&disk).unwrap().store;
-    store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
+    store.epochs().set_accepted(1, false).and_then(|()| store.epochs().set_current(1)).unwrap();
     assert_eq!(store.lost_log().unwrap(), None);
     for name in
         names(&disk).iter().filter(|name| name.starts_with("log.") || name.starts_with("snapshot."))

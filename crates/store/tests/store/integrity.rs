@@ -43,7 +43,7 @@ impl RunningStore {
     fn start() -> Self {
         let root = tempfile::tempdir().unwrap();
         let mut store = open(&root);
-        store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
+        store.epochs().set_accepted(1, false).and_then(|()| store.epochs().set_current(1)).unwrap();
         fs::write(root.path().join("data/myid"), "1\n").unwrap();
         fs::write(root.path().join("data/version-2/oxkeeper.members"), "server.1\n").unwrap();
         store.data_directories().remember_state_files(true);
@@ -357,7 +357,7 @@ fn new_files_follow_a_moved_directory() {
         server.repair();
         server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
         server.log.sync().unwrap();
-        server.store().epochs().set_accepted(2).unwrap();
+        server.store().epochs().set_accepted(2, false).unwrap();
 
         server.shell(&format!("rmdir {data}; test ! -e {log}; mv a {data}; mv b {log}"));
         assert_eq!(server.store().warning(), None);

@@ -255,7 +255,7 @@ fn member() -> SimDisk {
     for zxids in [1..=10, 11..=20] {
         let store = open(&disk, &default_directories()).unwrap();
         standing(&store).unwrap();
-        store.epochs().set_accepted(1).unwrap();
+        store.epochs().set_accepted(1, false).unwrap();
         store.epochs().set_current(1).unwrap();
         write(&store, zxids, true).unwrap();
     }

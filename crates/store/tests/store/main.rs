@@ -4,6 +4,7 @@ mod adopt;
 mod common;
 mod corruption;
 mod directory;
+mod election;
 mod failing_disk;
 mod integrity;
 mod large_files;

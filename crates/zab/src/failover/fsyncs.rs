@@ -1,7 +1,7 @@
 //! Estimates from the log's fsyncs how long an election would take on this disk. Waiting out a
 //! shorter pause of the leader is cheaper than replacing it (`slow-disks-wait-longer`).
 
-use crate::timers::{ELECTION_FSYNCS, MAX_SLOW_DISK_SILENCE_MS};
+use crate::timers::{MAX_SLOW_DISK_SILENCE_MS, SLOW_DISK_FSYNCS};
 
 const SAMPLES: usize = 15;
 
@@ -21,12 +21,12 @@ impl RecentFsyncs {
     }
 
     /// Returns for how long a leader may be silent: `configured_ms` (`oxkeeper.leaderSilenceMs`)
-    /// plus the fsyncs of an election at their median duration. The result is capped, and may be
+    /// plus [`SLOW_DISK_FSYNCS`] at their median duration. The result is capped, and may be
     /// below `configured_ms`; the caller applies the configured timeout in any case.
     pub(crate) fn tolerated_silence_ms(&self, configured_ms: u64) -> u64 {
         let mut sorted_ms = self.durations_ms;
         sorted_ms.sort_unstable();
-        let election_ms = ELECTION_FSYNCS.saturating_mul(sorted_ms[SAMPLES / 2]);
+        let election_ms = SLOW_DISK_FSYNCS.saturating_mul(sorted_ms[SAMPLES / 2]);
         configured_ms.saturating_add(election_ms).min(MAX_SLOW_DISK_SILENCE_MS)
     }
 }
