@@ -214,6 +214,20 @@ pub enum Mutant {
     FounderNotAwaited,
     /// A stopping server leaves the voters while a remaining voter is down.
     LeavesWhileVoterDown,
+    /// A learner lists a session as closed although its client has connected there again.
+    ResumedListedAsClosed,
+    /// A learner lists a session as closed without waiting until its last activity is reported.
+    ClosedBeforeReported,
+    /// A learner keeps its list of closed sessions when its quorum connection ends.
+    ClosedListOutlivesLink,
+    /// A session that one learner lists as closed is protected by no learner's lease.
+    ClosedOnAllLearners,
+    /// A learner's list of closed sessions also counts for the learners that share its bit.
+    ClosedOnSharedBit,
+    /// An observer master lists closed sessions, whose clients may use its observers.
+    ObserverMasterListsClosed,
+    /// The leader applies a list of closed sessions only after the queued session reports.
+    ClosedListQueued,
 }
 
 impl Mutant {
@@ -304,6 +318,23 @@ impl Mutant {
         (Self::XidsShared, "txn-matches-request"),
         (Self::MoveForgotten, "newest-connection-writes, a client that only reads"),
         (Self::ProposedDuringTransfer, "commit-before-transfer, kept clients"),
+    ];
+
+    /// The mutants that need a client's connection to close at a particular moment:
+    /// `tests/replica/closed_sessions.rs` of `replica` finds them.
+    pub const CLOSED_SESSION_MUTANTS: &[(Self, &str)] = &[
+        (Self::ResumedListedAsClosed, "disconnect-before-expiry, a resumed session"),
+        (Self::ClosedBeforeReported, "disconnect-before-expiry, the last activity"),
+        (Self::ClosedListOutlivesLink, "disconnect-before-expiry, a lost report"),
+        (Self::ClosedOnAllLearners, "disconnect-before-expiry, another learner"),
+        (Self::ClosedListQueued, "disconnect-before-expiry, a later revalidation"),
+    ];
+
+    /// The mutants that need two learners with the same bit in a session's location:
+    /// `tests/zab/protocol/closed_sessions.rs` of `zab` finds them.
+    pub const SHARED_BIT_MUTANTS: &[(Self, &str)] = &[
+        (Self::ClosedOnSharedBit, "disconnect-before-expiry, an equal id modulo 64"),
+        (Self::ObserverMasterListsClosed, "disconnect-before-expiry, an observer's client"),
     ];
 
     /// The mutants that need a pause of all members at once, or a fault in the moment after an

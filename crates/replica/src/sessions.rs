@@ -197,6 +197,13 @@ impl SessionTracker {
         true
     }
 
+    /// Records that a session no longer has a connection to a learner.
+    pub fn leave(&mut self, id: SessionId, learner: Sid) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.location.leave(learner);
+        }
+    }
+
     /// Sets the deadline of a session that its client resumes, perhaps with a shorter timeout.
     /// Returns false if it is unknown or closing.
     pub fn renew(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {

@@ -22,6 +22,7 @@ pub(crate) mod state;
 
 use crate::config::quorum::Sid;
 use crate::timers::{CLIENT_BACKOFF_MS, OUTAGE_SKEW_MS};
+use oxkeeper_proto::mutant;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
@@ -117,8 +118,8 @@ impl Lease {
 /// The leader's record of which servers may be serving the client of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionLocation {
-    /// One bit for each learner that has reported the session to this leader. Learners may share a
-    /// bit, which can only delay the expiry.
+    /// One bit for each learner that has reported the session to this leader, and has not listed it
+    /// as closed since. Learners may share a bit, which can only delay the expiry.
     pub(crate) members: u64,
     /// The time of the session's last activity plus two thirds of its timeout, which is the
     /// client's read timeout. If a learner's session reports cover this time without listing the
@@ -146,6 +147,12 @@ impl SessionLocation {
         self.members |= through.map_or(0, member_bit);
         self.silent_ms = self.silent_ms.max(now_ms + timeout_ms - timeout_ms / 3);
         self.timeout_ms = self.timeout_ms.max(timeout_ms);
+    }
+
+    /// Records that the session's connection to a learner has closed, so that its expiry need not
+    /// wait for that learner's lease. The session's deadline stays as it is.
+    pub fn leave(&mut self, learner: Sid) {
+        self.members &= if mutant!(ClosedOnAllLearners) { 0 } else { !member_bit(learner) };
     }
 }
 

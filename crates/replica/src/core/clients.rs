@@ -38,6 +38,8 @@ pub(super) struct Clients {
     unconfirmed: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
     written_elsewhere: HashSet<SessionId>,
+    /// Sessions whose connections have closed, until [`Self::take_closed`] returns them.
+    closed: HashSet<SessionId>,
 }
 
 impl Clients {
@@ -57,6 +59,28 @@ impl Clients {
 
     pub(super) fn take_touched(&mut self) -> HashMap<SessionId, i32> {
         std::mem::take(&mut self.touched)
+    }
+
+    /// Returns the sessions that the leader need no longer expect on this server. Call this before
+    /// [`Self::take_touched`]. `is_resuming` tells whether a session has a pending revalidation.
+    ///
+    /// The leader stops waiting for this server's lease for these sessions, so each rule here keeps
+    /// a session from expiring while its client may be connected (`disconnect-before-expiry`).
+    pub(super) fn take_closed(
+        &mut self,
+        is_resuming: impl Fn(SessionId) -> bool,
+    ) -> Vec<SessionId> {
+        // A client that has returned is listed when its new connection closes.
+        self.closed.retain(|session| {
+            let has_returned = self.attached.contains_key(session) || is_resuming(*session);
+            !has_returned || mutant!(ResumedListedAsClosed)
+        });
+
+        // The leader must first know the session's last activity, which sets its deadline.
+        let is_reported = |session: &SessionId| {
+            !self.touched.contains_key(session) || mutant!(ClosedBeforeReported)
+        };
+        self.closed.extract_if(is_reported).collect()
     }
 
     /// Replaces the sessions of the next report.
@@ -109,6 +133,7 @@ impl Clients {
     pub(super) fn detach(&mut self, session: SessionId, connection: ConnId) {
         if self.connection(session) == Some(connection) {
             self.remove(session);
+            self.closed.insert(session);
         }
     }
 
@@ -121,6 +146,12 @@ impl Clients {
     /// Requires each connection to be confirmed open before its first write under the new leader.
     pub(super) fn begin_term(&mut self) {
         self.unconfirmed = self.attached.keys().copied().collect();
+
+        // The last activity of these sessions may have been lost with the previous quorum
+        // connection, so the leader has to wait for the lease of that connection.
+        if !mutant!(ClosedListOutlivesLink) {
+            self.closed.clear();
+        }
     }
 
     #[inline]

@@ -66,6 +66,9 @@ impl Expiry {
             let count = sessions.len().min(left);
             for (session, timeout_ms) in sessions.drain(sessions.len() - count..) {
                 tracker.touch_via(*at_ms, session, timeout_ms, Some(*from));
+                if mutant!(ClosedListQueued) && timeout_ms == 0 {
+                    tracker.leave(session, *from);
+                }
             }
             if sessions.is_empty() {
                 self.reports.pop_front();
@@ -207,6 +210,24 @@ impl Core {
         let Role::Leading(leader) = &mut self.role else { return };
         leader.expiry.reports.push_back(Report { from, at_ms: now.mono_ms, sessions });
         self.work += leader.expiry.process_reports(&mut leader.sessions, self.slices.slice);
+    }
+
+    /// Stops waiting for a learner's lease for the sessions whose connections to it have closed.
+    ///
+    /// The list is applied at once. In the queue of reports, a later revalidation could overtake
+    /// it, and the resumed session would lose the protection of the lease. A queued report that is
+    /// older than the list can only restore that protection.
+    pub(super) fn receive_closed_sessions(&mut self, now: Now, from: Sid, sessions: &[SessionId]) {
+        if mutant!(ClosedListQueued) {
+            let report = sessions.iter().map(|session| (*session, 0)).collect();
+            return self.receive_session_report(now, from, report);
+        }
+
+        let Role::Leading(leader) = &mut self.role else { return };
+        for session in sessions {
+            leader.sessions.leave(*session, from);
+        }
+        self.work += sessions.len() as u64;
     }
 
     /// Expires one slice of the timed-out sessions, except those that a server's lease still covers

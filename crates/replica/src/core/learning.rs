@@ -144,18 +144,21 @@ impl Core {
 
     /// Reports the active sessions to the leader: as the reply to its PING if `ping_zxid` is set,
     /// and otherwise unasked. The leader counts their timeouts from this report, so the fronts must
-    /// touch each session again on its next activity.
+    /// touch each session again on its next activity. The sessions whose connections have closed
+    /// follow the report.
     pub(super) fn report_sessions(&mut self, ping_zxid: Option<Zxid>) {
         self.options.reports.begin();
         // `disconnect-before-expiry`: the leader's answer to a revalidation may be queued behind a
         // long backlog. Report these sessions as active meanwhile, so that none expires before its
         // client is told that it is valid.
+        let mut closed = Vec::new();
         if let Role::Learning(learning) = &self.role {
             for (session, requests) in &learning.revalidations {
                 for request in requests.iter().filter(|request| !request.is_abandoned) {
                     self.clients.touch(*session, request.timeout_ms);
                 }
             }
+            closed = self.clients.take_closed(|id| learning.revalidations.contains_key(&id));
         }
 
         let touched: Vec<(SessionId, i32)> = self.clients.take_touched().into_iter().collect();
@@ -163,6 +166,7 @@ impl Core {
             Some(zxid) => self.zab.answer_ping(zxid, &touched),
             None => self.zab.report_sessions(&touched),
         }
+        self.zab.report_closed_sessions(&closed);
     }
 }
 

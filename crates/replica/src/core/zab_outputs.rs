@@ -92,6 +92,9 @@ impl Core {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
+            ClientEvent::Closed { from, sessions } => {
+                self.receive_closed_sessions(now, from, &sessions)
+            }
             ClientEvent::ResumedElsewhere { session } => self.clients.mark_moved(session),
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {

@@ -16,10 +16,12 @@ use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
+use oxkeeper_replica::sessions::SessionReportCounter;
 use oxkeeper_tree::{Tree, TreeOptions};
+use oxkeeper_zab::packet::decode_closed;
 use oxkeeper_zab::{
-    AfterTransfer, Config, DiskStep, DurableState, LinkId, Packet, Peer, PeerOptions, PeerStep,
-    Role, Sid,
+    AfterTransfer, Config, DiskStep, DurableState, LinkId, Packet, PacketKind, Peer, PeerOptions,
+    PeerStep, Role, Sid,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -63,6 +65,7 @@ pub(crate) struct Member {
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
     limits: Arc<Limits>,
+    reports: Arc<SessionReportCounter>,
     sockets: Sockets,
     commits: Vec<Commit>,
     offset_ms: u64,
@@ -105,6 +108,8 @@ pub(crate) struct Ensemble {
     pub mutate_packet: Option<PacketMutator>,
     /// The members that have closed a link, and how many transactions they had logged then.
     pub closed_links: Vec<(usize, usize)>,
+    /// The sessions of all CLOSED packets.
+    pub listed_as_closed: Vec<SessionId>,
 }
 
 impl Ensemble {
@@ -127,6 +132,7 @@ impl Ensemble {
             is_delivering: false,
             mutate_packet: None,
             closed_links: Vec::new(),
+            listed_as_closed: Vec::new(),
         };
         for (at, peer) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             ensemble.handle(at, Input::ElectionLink { peer: Sid(peer + 1), is_up: true });
@@ -280,6 +286,22 @@ impl Ensemble {
         self.members[at].core.counts().resubmitted
     }
 
+    /// Returns how many session reports a learner has sent.
+    pub(crate) fn session_reports(&self, at: usize) -> u32 {
+        self.members[at].reports.count()
+    }
+
+    pub(crate) fn is_expiry_waiting(&self, at: usize) -> bool {
+        self.members[at].core.is_expiry_waiting()
+    }
+
+    /// Returns until when the learners' leases protect a session, on the leader's clock.
+    pub(crate) fn earliest_expiry_ms(&self, session: SessionId) -> u64 {
+        let core = &self.members[self.leader()].core;
+        let known = core.sessions().and_then(|sessions| sessions.get(session));
+        core.peer().leases().earliest_expiry_ms(&known.expect("a live session").location)
+    }
+
     /// Makes all writes of a stalled log durable.
     pub(crate) fn resume_log(&mut self, at: usize) {
         self.members[at].is_log_stalled = false;
@@ -390,6 +412,9 @@ impl Ensemble {
                     let Some((to, its_link)) = self.links.get(&(at, link)).copied() else {
                         continue;
                     };
+                    if packet.kind == PacketKind::CLOSED {
+                        self.listed_as_closed.extend(decode_closed(packet.data.as_ref()));
+                    }
                     if let (Role::Leading, Some(mutate_packet)) =
                         (self.members[at].core.peer().role(), &mut self.mutate_packet)
                     {
@@ -586,6 +611,7 @@ fn member(
         local_sessions: local_sessions != LocalSessions::Off,
         reports: options.reports.clone(),
     };
+    let reports = options.reports.clone();
     let core = Core::member(
         options,
         schemes.clone(),
@@ -608,6 +634,7 @@ fn member(
         shared,
         schemes,
         limits,
+        reports,
         sockets: Sockets::default(),
         commits: Vec::new(),
         offset_ms,

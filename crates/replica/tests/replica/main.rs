@@ -1,5 +1,6 @@
 //! Integration tests of `oxkeeper-replica`.
 
+mod closed_sessions;
 mod elections;
 mod ensemble;
 mod expired_replies;

@@ -183,6 +183,14 @@ pub enum ClientEvent {
         /// The sessions and their timeouts in milliseconds.
         sessions: Vec<(SessionId, i32)>,
     },
+    /// Leader: these sessions no longer have a connection to a learner. Apply this before any later
+    /// event, with [`crate::lease::SessionLocation::leave`].
+    Closed {
+        /// The learner.
+        from: Sid,
+        /// The sessions.
+        sessions: Vec<SessionId>,
+    },
     /// Leader: a learner asks whether a session is valid. Answer with
     /// [`crate::Peer::answer_revalidate`].
     Revalidate {

@@ -6,11 +6,12 @@
 //! sessions that were active. Reports can be delayed or lost, so a missing one does not prove that
 //! a client is gone.
 //!
-//! Before it expires a session, the leader therefore needs one of two proofs from every learner
+//! Before it expires a session, the leader therefore needs one of three proofs from every learner
 //! that may be serving the client:
 //!
 //! - The learner's reports cover two thirds of the session timeout without listing the session.
 //!   By then the client has dropped the connection itself.
+//! - The learner has reported that the connection has closed ([`SessionLocation::leave`]).
 //! - The learner's [`lease`] has run out, so it has closed the connection.
 //!
 //! Leases are per server, not per session, so heartbeats do not grow with the number of clients.
@@ -151,6 +152,16 @@ impl Grants {
         }
     }
 
+    /// Returns whether another learner's reports have used the [`member_bit`] of `sid` in this
+    /// epoch: those of an observer behind it, or of a learner with an equal id modulo 64. A holder
+    /// keeps the routes of its previous connections, so their records need no check.
+    pub(super) fn is_route_shared(&self, sid: Sid) -> bool {
+        self.holders
+            .iter()
+            .chain(&self.unleased)
+            .any(|(other, holder)| *other != sid && holder.report_routes & member_bit(sid) != 0)
+    }
+
     pub(super) fn granted_ms(&self, sid: Sid) -> u64 {
         self.holders.get(&sid).map_or(0, |holder| holder.granted_ms)
     }
@@ -185,5 +196,45 @@ impl Grants {
             .map(|holder| holder.granted_ms)
             .max();
         last_ms.map_or(0, |granted_ms| granted_ms + lease::expiry_ms(session.timeout_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grants() -> Grants {
+        let mut grants = Grants::new(1, 0);
+        grants.set_learners([1, 2, 65].map(Sid).into_iter());
+        for sid in [Sid(1), Sid(2)] {
+            assert!(grants.grant(100, sid, sid, 0, 0));
+        }
+        grants
+    }
+
+    fn shared_routes(grants: &Grants) -> [bool; 2] {
+        [Sid(1), Sid(2)].map(|sid| grants.is_route_shared(sid))
+    }
+
+    #[test]
+    fn an_observer_shares_the_route_of_its_master_even_after_it_has_moved() {
+        let mut grants = grants();
+        assert_eq!(shared_routes(&grants), [false, false]);
+
+        assert!(grants.grant(200, Sid(4), Sid(1), 10, 0));
+        assert_eq!(shared_routes(&grants), [true, false]);
+        assert!(grants.grant(300, Sid(4), Sid(2), 20, 0));
+        assert_eq!(shared_routes(&grants), [true, true]);
+    }
+
+    #[test]
+    fn ids_that_are_equal_modulo_64_share_a_route_with_or_without_a_lease() {
+        let mut leased = grants();
+        assert!(leased.grant(200, Sid(65), Sid(65), 0, 0));
+        assert_eq!(shared_routes(&leased), [true, false]);
+
+        let mut unleased = grants();
+        unleased.record_unleased(Sid(65), 100, Some(200));
+        assert_eq!(shared_routes(&unleased), [true, false]);
     }
 }

@@ -217,6 +217,11 @@ impl LeaseState {
         }
     }
 
+    /// See [`Grants::is_route_shared`].
+    pub(crate) fn is_route_shared(&self, sid: Sid) -> bool {
+        matches!(&self.role, LeaseRole::Granting(grants) if grants.is_route_shared(sid))
+    }
+
     /// Begins to ask a leader for leases, unless this member does already.
     pub(crate) fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
         if !matches!(self.role, LeaseRole::HeldLease(_)) {

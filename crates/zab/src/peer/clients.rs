@@ -6,6 +6,9 @@ use crate::wire::packet::{self, AuthIds, Packet, PacketKind, RequestData};
 use bytes::Bytes;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
 
+/// Keeps a CLOSED packet within 32 KiB, which the leader accepts with any `jute.maxbuffer`.
+const MAX_CLOSED_PER_PACKET: usize = 4096;
+
 impl Peer {
     /// Forwards a request of this learner's client to the leader. The request is dropped unless
     /// this learner is serving.
@@ -43,6 +46,19 @@ impl Peer {
     /// Answers [`crate::ClientEvent::SessionReportDue`] with the sessions that were heard from.
     pub fn report_sessions(&mut self, touched: &[(SessionId, i32)]) {
         self.send_session_report(PacketKind::SESSIONS, Zxid(-1), touched);
+    }
+
+    /// Tells the leader that these sessions no longer have a connection to this learner, if the
+    /// leader has asked for that. An earlier session report must have listed their last activity.
+    pub fn report_closed_sessions(&mut self, sessions: &[SessionId]) {
+        if let State::Following(following) = &self.state
+            && following.reports_closed_sessions()
+        {
+            for part in sessions.chunks(MAX_CLOSED_PER_PACKET) {
+                let data = packet::encode_closed(part);
+                self.send_upstream(Packet::with_data(PacketKind::CLOSED, Zxid(-1), data));
+            }
+        }
     }
 
     /// Answers [`crate::ClientEvent::Revalidate`].

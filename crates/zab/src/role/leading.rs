@@ -402,6 +402,9 @@ impl Leading {
             (Stage::Serving, PacketKind::SESSIONS) => {
                 self.learners[index].handle_session_report(now_ms, shared, &packet)
             }
+            (Stage::Serving, PacketKind::CLOSED) => {
+                self.handle_closed_sessions(shared, index, &packet)
+            }
             (Stage::Serving, PacketKind::PROBE) => self.handle_probe(shared, index, &packet),
             (Stage::Serving, PacketKind::BEAT) => {
                 self.handle_lease_message(now_ms, shared, index, &packet)

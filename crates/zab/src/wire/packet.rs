@@ -85,6 +85,9 @@ kinds! {
     PROGRESS = 1004,
     /// Learner to a leader that sent [`REPORT_WHILE_SERVING`]: a session report without a PING.
     SESSIONS = 1005,
+    /// Learner to a leader that sent [`LeaderFlags::asks_for_closed_sessions`], after a session
+    /// report: the sessions that no longer have a connection to this learner.
+    CLOSED = 1006,
 }
 
 /// The zxid of a leader's PROGRESS packet from 0.4.0 on. It asks the learner to send PROGRESS and
@@ -331,6 +334,8 @@ pub struct LeaderFlags {
     /// Whether the learner's reply must list its active sessions. A PING without data, as ZooKeeper
     /// sends it, always asks for that list.
     pub asks_for_sessions: bool,
+    /// Whether the learner is to send CLOSED packets.
+    pub asks_for_closed_sessions: bool,
     /// Whether the leader cannot commit. Learners use this only for their health checks.
     pub is_stalled: bool,
     /// The leader has transferred leadership to this follower.
@@ -344,6 +349,7 @@ impl LeaderFlags {
     const LEASES: u8 = 8;
     const SUPPORTS_TRANSFER: u8 = 16;
     const STALLED: u8 = 32;
+    const CLOSED_SESSIONS: u8 = 64;
 
     /// Reads the data of a PING; `None` from a leader that says nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
@@ -354,6 +360,7 @@ impl LeaderFlags {
             grants_leases: flags & Self::LEASES != 0,
             supports_transfer: flags & Self::SUPPORTS_TRANSFER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
+            asks_for_closed_sessions: flags & Self::CLOSED_SESSIONS != 0,
             is_stalled: flags & Self::STALLED != 0,
             successor: successor
                 .map(|sid| Sid(i64::from_be_bytes(sid.try_into().expect("eight bytes")))),
@@ -367,6 +374,7 @@ impl LeaderFlags {
             | flag(self.grants_leases, Self::LEASES)
             | flag(self.supports_transfer, Self::SUPPORTS_TRANSFER)
             | flag(self.asks_for_sessions, Self::SESSIONS)
+            | flag(self.asks_for_closed_sessions, Self::CLOSED_SESSIONS)
             | flag(self.is_stalled, Self::STALLED)
             | flag(self.successor.is_some(), Self::SUCCESSOR);
 
@@ -516,6 +524,17 @@ pub fn encode_touched(sessions: &[(SessionId, i32)]) -> Bytes {
         out.int(*timeout_ms);
     }
     out.into()
+}
+
+/// Reads the sessions of a CLOSED packet. An incomplete entry at the end is ignored.
+pub fn decode_closed(data: Option<&Bytes>) -> Vec<SessionId> {
+    let (ids, _incomplete) = data.map_or(&[][..], |data| data).as_chunks();
+    ids.iter().map(|id| SessionId(i64::from_be_bytes(*id))).collect()
+}
+
+/// Writes what [`decode_closed`] reads.
+pub fn encode_closed(sessions: &[SessionId]) -> Bytes {
+    sessions.iter().flat_map(|session| session.0.to_be_bytes()).collect()
 }
 
 /// Reads a learner's question whether a session is valid: the session and the timeout of its
@@ -754,12 +773,17 @@ mod tests {
         assert_eq!(decode_touched(Some(&encode_touched(&sessions))), sessions);
         assert_eq!(decode_touched(Some(&encode_touched(&sessions).slice(..23))), sessions[..1]);
         assert_eq!(decode_touched(None), []);
+        let closed = [SessionId(7), SessionId(-1)];
+        assert_eq!(decode_closed(Some(&encode_closed(&closed))), closed);
+        assert_eq!(decode_closed(Some(&encode_closed(&closed).slice(..15))), closed[..1]);
+        assert_eq!(decode_closed(None), []);
         for (successor, length) in [(None, 1), (Some(Sid(-3)), 9)] {
             let leader_flags = LeaderFlags {
                 has_frequent_pings: true,
                 grants_leases: true,
                 supports_transfer: successor.is_some(),
                 asks_for_sessions: successor.is_none(),
+                asks_for_closed_sessions: successor.is_some(),
                 is_stalled: successor.is_none(),
                 successor,
             };

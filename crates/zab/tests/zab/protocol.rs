@@ -4,6 +4,7 @@
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
 mod batches;
+mod closed_sessions;
 mod cumulative;
 mod observer_lease;
 mod syncs;
@@ -152,6 +153,9 @@ impl Server {
                 }
                 Output::Client(ClientEvent::Touched { sessions, .. }) => {
                     format!("touched {sessions:?}")
+                }
+                Output::Client(ClientEvent::Closed { from, sessions }) => {
+                    format!("{} closed on {}", sessions.len(), from.0)
                 }
                 Output::Client(ClientEvent::Revalidate { link, session, timeout_ms }) => {
                     format!("{}revalidate {} {timeout_ms}", self.link_text(link), session.0)

@@ -41,6 +41,9 @@ impl PacketQueue {
         let mut packet = packet.clone();
         match packet.kind {
             PacketKind::ACK | PacketKind::PROGRESS | PacketKind::SESSIONS | PacketKind::BEAT => {}
+            // This list must keep its place among the reports. After a later report, it would take
+            // the lease's protection from a session that was resumed meanwhile.
+            PacketKind::CLOSED => {}
             PacketKind::PING if !names_successor(&packet) => {
                 // The learner's reply echoes the PING's zxid, which the health checks take for the
                 // last transaction that it has received. So lower the zxid to just before the first
@@ -137,6 +140,7 @@ mod tests {
                 'r' => queue.push(&Packet::new(PacketKind::REQUEST, zxid)),
                 'a' => queue.push(&Packet::new(PacketKind::ACK, zxid)),
                 'b' => queue.push(&Packet::new(PacketKind::BEAT, zxid)),
+                'c' => queue.push(&Packet::new(PacketKind::CLOSED, zxid)),
                 'e' => queue.push(&Packet::new(PacketKind::SESSIONS, zxid)),
                 'u' => queue.push(&Packet::new(PacketKind::UPTODATE, zxid)),
                 'i' => queue.push(&Packet::new(PacketKind::PING, zxid)),
@@ -157,6 +161,14 @@ mod tests {
     #[test]
     fn session_reports_overtake_requests_and_stay_ahead_of_their_markers() {
         assert_eq!(send_order("ribeb"), "PING 2, BEAT 3, SESSIONS 4, BEAT 5, REQUEST 1");
+    }
+
+    #[test]
+    fn closed_sessions_keep_their_place_among_session_reports() {
+        assert_eq!(
+            send_order("ricrie"),
+            "PING 2, CLOSED 3, PING 5, SESSIONS 6, REQUEST 1, REQUEST 4"
+        );
     }
 
     #[test]

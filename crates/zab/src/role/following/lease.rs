@@ -116,6 +116,15 @@ impl Following {
         }
     }
 
+    /// Returns whether this learner sends CLOSED packets. One that feeds observers does not: it
+    /// reports their sessions as its own, and a client may have moved from here to one of them.
+    pub(crate) fn reports_closed_sessions(&self) -> bool {
+        let has_observers =
+            self.observer_master.as_ref().is_some_and(|master| master.links().next().is_some());
+        self.flags.asks_for_closed_sessions
+            && (!has_observers || mutant!(ObserverMasterListsClosed))
+    }
+
     /// When the leader was heard last, on the link or by a heartbeat. An observer master may be
     /// partitioned itself, so its packets count only where there are no heartbeats.
     pub(crate) fn last_heard_ms(&self, shared: &Shared) -> u64 {

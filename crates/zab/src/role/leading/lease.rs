@@ -8,13 +8,14 @@
 
 use super::Leading;
 use crate::failover::pauses::PauseTracker;
-use crate::interface::output::Output;
+use crate::interface::output::{ClientEvent, Output};
 use crate::interface::role_end::RoleEnd;
+use crate::lease::member_bit;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
 use crate::timers::{HEARTBEAT_MS, ping_interval_ms, session_report_timeout_ms};
 use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
-use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
+use crate::wire::packet::{self, LeaderFlags, Packet, PacketKind};
 use oxkeeper_proto::mutant;
 
 #[derive(Default)]
@@ -188,6 +189,34 @@ impl Leading {
         }
     }
 
+    /// Passes on a learner's list of the sessions whose connections have closed.
+    ///
+    /// A session records its learners as a mask of bits. The list is dropped if the sender's bit
+    /// also stands for another learner, which may be serving the client now. A connected learner
+    /// counts even without a lease, since [`Self::track_unleased_reports`] may protect its sessions
+    /// later.
+    pub(super) fn handle_closed_sessions(
+        &self,
+        shared: &mut Shared,
+        index: usize,
+        packet: &Packet,
+    ) {
+        let from = self.learners[index].sid;
+        let shares_bit = |other: &Learner| {
+            other.stage > Stage::Connected
+                && other.sid != from
+                && member_bit(other.sid) == member_bit(from)
+        };
+        let is_shared =
+            self.learners.iter().any(shares_bit) || shared.leases.lock().is_route_shared(from);
+        if is_shared && !mutant!(ClosedOnSharedBit) {
+            return;
+        }
+
+        let sessions = packet::decode_closed(packet.data.as_ref());
+        shared.outputs.push_back(Output::Client(ClientEvent::Closed { from, sessions }));
+    }
+
     /// Sends UPTODATE. A learner with a lease is asked for a session report at once, because no
     /// session can expire before its first one.
     pub(super) fn send_up_to_date(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
@@ -206,8 +235,10 @@ impl Leading {
         learner: &Learner,
         asks_for_sessions: bool,
     ) -> LeaderFlags {
+        let grants_leases = self.is_leased() && learner.supports_leases;
         LeaderFlags {
-            grants_leases: self.is_leased() && learner.supports_leases,
+            grants_leases,
+            asks_for_closed_sessions: grants_leases,
             supports_transfer: shared.oracle.is_none()
                 && self.all_voters(shared, |learner| learner.summary.is_some()),
             asks_for_sessions,
