@@ -211,6 +211,17 @@ impl Network {
         self.filter(&format!("-A FORWARD -d {} -p tcp --dport {port} -j DROP", self.host(index)));
     }
 
+    /// Drops the packets that close connections to a port of this member, so that they stay open
+    /// there, as if the clients' hosts had failed.
+    pub fn drop_closes(&mut self, index: usize, port: u16) {
+        let host = self.host(index);
+        for flag in ["FIN", "RST"] {
+            self.filter(&format!(
+                "-A FORWARD -d {host} -p tcp --dport {port} --tcp-flags {flag} {flag} -j DROP"
+            ));
+        }
+    }
+
     /// Drops the packets of the connections that are now open to a port of this member, as a
     /// firewall does that has forgotten them. Other connections and later ones work. Returns the
     /// number of stalled connections.

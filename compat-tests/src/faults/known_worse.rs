@@ -18,9 +18,6 @@ pub enum Cause {
     EarlyElection,
     /// A server without a lease disconnects a client before its session can expire elsewhere.
     LapsedLease,
-    /// The leader waits out the lease of a follower that has left, even for a client that had
-    /// already crashed.
-    LostFollower,
     /// A leader that regains its quorum restarts the timeouts of the sessions that the outage may
     /// have disconnected (`no-expiry-without-quorum`).
     LostQuorum,
@@ -28,6 +25,9 @@ pub enum Cause {
     ProcessPause,
     /// A client resumes a session that ZooKeeper expires, and its next write hangs too.
     ResumedSession,
+    /// The leader waits out the lease of a failed follower for a dead client whose connection was
+    /// still open, because the follower may have been answering it.
+    SilentHolder,
     /// A lease is at least one round trip old, and covers only a third of the session timeout.
     SuddenDelay,
     /// Each leadership transfer restarts all session timeouts.
@@ -73,22 +73,6 @@ const LIST: &[(Cause, &[Row])] = &[
         ],
     ),
     (
-        Cause::LostFollower,
-        &[
-            ("idle-outbound-follower-15s", ReleaseMs, Some(30), 38_097.0),
-            ("idle-silence-follower-permanent", ReleaseMs, Some(30), 38_519.0),
-            ("inbound-follower-15s", ReleaseMs, Some(30), 38_577.0),
-            ("kill-follower-permanent", ReleaseMs, Some(30), 38_024.0),
-            ("offline-follower-15s", ReleaseMs, Some(30), 38_053.0),
-            ("pause-follower-15s", ReleaseMs, Some(30), 38_350.0),
-            ("reload-follower", ReleaseMs, Some(30), 38_492.0),
-            ("reset-follower-1s", ReleaseMs, Some(30), 38_327.0),
-            ("reset-follower-permanent", ReleaseMs, Some(30), 38_132.0),
-            ("silence-follower-permanent", ReleaseMs, Some(30), 38_301.0),
-            ("stop-follower-permanent", ReleaseMs, Some(30), 38_629.0),
-        ],
-    ),
-    (
         Cause::LostQuorum,
         &[
             ("election-port-then-silence-leader", ReleaseMs, Some(4), 11_047.0),
@@ -116,6 +100,10 @@ const LIST: &[(Cause, &[Row])] = &[
             ("quorum-port-leader-15s", Disconnects, Some(4), 5.33),
             ("quorum-port-leader-permanent", Disconnects, Some(4), 5.33),
         ],
+    ),
+    (
+        Cause::SilentHolder,
+        &[("silent-holder-kill-follower-permanent", ReleaseMs, Some(30), 38_000.0)],
     ),
     (
         Cause::SuddenDelay,

@@ -83,6 +83,9 @@ impl<'a> Run<'a> {
             testbed.delay_fsyncs(scenario.fsync_ms);
             sleep(Duration::from_millis(WARM_UP_FSYNCS * scenario.fsync_ms));
         }
+        if scenario.has_silent_holders() {
+            testbed.hide_closes_from_follower();
+        }
         if let Some(early_ms) = *early_death_ms {
             clients.send(&format!("holders {EARLY_HOLDER_TIMEOUT_S}"));
             sleep(Duration::from_millis(early_ms));

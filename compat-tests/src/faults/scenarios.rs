@@ -142,6 +142,11 @@ impl Scenario {
         self.name.starts_with("idle") || self.has_burst()
     }
 
+    /// Whether the sockets of the follower's dead holders stay open, as after a host failure.
+    pub fn has_silent_holders(&self) -> bool {
+        self.name.starts_with("silent-holder")
+    }
+
     /// How long before the first fault further lock holders die, whose session timeout T is 30 s.
     pub fn early_death_ms(&self) -> Option<u64> {
         let is_follower_fault = self.steps.iter().all(|step| step.target == Follower);
@@ -209,6 +214,7 @@ const SINGLE: &[(&str, Fault, Target, &[u64])] = &[
     ("disk-all", DiskStall, All, &[3, 15]),
     ("kill-leader", Kill, Leader, &[PERMANENT]),
     ("kill-follower", Kill, Follower, &[PERMANENT]),
+    ("silent-holder-kill-follower", Kill, Follower, &[PERMANENT]),
     ("stop-leader", Stop, Leader, &[3]),
     ("stop-follower", Stop, Follower, &[PERMANENT]),
     ("one-down-silence-all", Silence, All, &[1, 5]),

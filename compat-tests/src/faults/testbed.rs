@@ -82,6 +82,11 @@ impl Testbed {
         }
     }
 
+    /// Hides from the follower that its clients close their connections.
+    pub(super) fn hide_closes_from_follower(&mut self) {
+        self.network.drop_closes(FOLLOWER, self.ensemble.address(FOLLOWER).port());
+    }
+
     pub(super) fn running(&self) -> Vec<usize> {
         (0..self.topology.servers()).filter(|index| self.ensemble.is_running(*index)).collect()
     }
