@@ -313,7 +313,8 @@ impl Connection {
                 Output::Disconnect => self.disconnect(),
                 Output::Probe(address) => self.start_probe(address),
                 Output::Log(level, text) => {
-                    self.lines.push((level, log_format::function_name(&text), text))
+                    let function = log_format::function_name(&self.client.take_log_event());
+                    self.lines.push((level, function, text))
                 }
                 Output::Closed => self.is_closed = true,
                 Output::StartTls(server) => self.start_tls(server),

@@ -1,37 +1,29 @@
 //! The parts of log lines that equal those of Apache's C client, because programs filter by them:
 //! function names, request descriptions, and the formats of numbers and pointers.
 
-use oxkeeper_client::NotedRequest;
+use oxkeeper_client::{FailureCause, LogEvent, NotedRequest};
 use oxkeeper_proto::{ControlKind, OpCode, OpKind, ReadKind, WriteKind, path};
 use std::ffi::CStr;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// Pairs of the beginning of a log line, and the function that logs this line in Apache's C client.
-const FUNCTIONS: &[(&str, &CStr)] = &[
-    ("Closing zookeeper", c"zookeeper_close"),
-    ("initiated connection", c"check_events"),
-    ("session establishment", c"finalize_session_establishment"),
-    ("Authentication scheme", c"auth_completion_func"),
-    ("SASL authentication", c"_zsasl_fail"),
-    ("Delaying connection", c"zookeeper_interest"),
-    ("r/w server found", c"zookeeper_interest"),
-    ("could not resolve", c"resolve_hosts"),
-];
-
-/// Pairs of a substring of a socket error, and the function that logs it in Apache's C client.
-const SOCKET_FUNCTIONS: &[(&str, &CStr)] = &[
-    ("error in ssl connect", c"init_ssl_for_socket"),
-    (" timed out (", c"zookeeper_interest"),
-    ("() call failed", c"zookeeper_interest"),
-    ("unexpected server response", c"zookeeper_process"),
-];
-
-/// Returns the function name for a log line of the client state machine.
-pub(crate) fn function_name(text: &str) -> &'static CStr {
-    let of_socket = || SOCKET_FUNCTIONS.iter().find(|(part, _)| text.contains(part));
-    let found = FUNCTIONS.iter().find(|(begin, _)| text.starts_with(begin)).or_else(of_socket);
-    found.map_or(c"check_events", |(_, function)| function)
+/// Returns the function that logs this event in Apache's C client.
+pub(crate) fn function_name(event: &LogEvent) -> &'static CStr {
+    match event {
+        LogEvent::HostUnresolved => c"resolve_hosts",
+        LogEvent::ConnectionFailed(failure) => match failure.cause {
+            FailureCause::TlsHandshake | FailureCause::TlsUnanswered => c"init_ssl_for_socket",
+            FailureCause::TimedOut => c"zookeeper_interest",
+            FailureCause::UnexpectedResponse => c"zookeeper_process",
+            _ => c"check_events",
+        },
+        LogEvent::RoundFailed | LogEvent::ReadWriteServerFound => c"zookeeper_interest",
+        LogEvent::SessionEstablished => c"finalize_session_establishment",
+        LogEvent::AuthAnswered => c"auth_completion_func",
+        LogEvent::SaslRejected => c"_zsasl_fail",
+        LogEvent::Closing => c"zookeeper_close",
+        _ => c"check_events",
+    }
 }
 
 /// The function name for requests that Apache's C client lacks.
@@ -171,6 +163,7 @@ impl<T> fmt::Display for Pointer<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_client::ConnectionFailure;
 
     #[test]
     fn requests_are_logged_as_in_c() {
@@ -197,21 +190,17 @@ mod tests {
 
     #[test]
     fn lines_have_the_function_name_of_the_c_client() {
-        for (text, name) in [
-            ("Closing zookeeper sessionId=0x1 to 127.0.0.1:2181\n", c"zookeeper_close"),
-            ("initiated connection to server 127.0.0.1:2181", c"check_events"),
-            (
-                "Socket 127.0.0.1:1 zk retcode=-7, errno=110(Connection timed out): connection to \
-                 127.0.0.1:1 timed out (exceeded timeout by 0ms)",
-                c"zookeeper_interest",
-            ),
-            (
-                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused \
-                 to accept the client",
-                c"check_events",
-            ),
+        let failed = |cause| {
+            let (server, reason) = Default::default();
+            LogEvent::ConnectionFailed(ConnectionFailure { server, cause, errno: 0, reason })
+        };
+        for (event, name) in [
+            (LogEvent::Closing, c"zookeeper_close"),
+            (LogEvent::Other, c"check_events"),
+            (failed(FailureCause::TimedOut), c"zookeeper_interest"),
+            (failed(FailureCause::Socket), c"check_events"),
         ] {
-            assert_eq!(function_name(text), name, "{text}");
+            assert_eq!(function_name(&event), name, "{event:?}");
         }
     }
 

@@ -4,22 +4,19 @@
 //! attempt. Without this wait, a single command would fail at random whenever one listed server is
 //! down. Connection errors are reported only if all attempts fail.
 //!
-//! A *round* is one connection attempt to each server address. This module learns about attempts
-//! and rounds from the driver's log lines.
+//! A *round* is one connection attempt to each server address.
 
 use crate::console::Console;
 use crate::interrupt;
 use crate::query;
 use oxkeeper_base::unpoisoned;
-use oxkeeper_driver::client::{Level, State, TLS_UNANSWERED};
+use oxkeeper_driver::client::{
+    ConnectionFailure, FailureCause, Level, LogEvent, State, TLS_UNANSWERED,
+};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-
-/// How the client's log line begins when all addresses have failed.
-const ALL_HAVE_FAILED: &str = "Delaying connection";
-/// Part of the client's log line for an address that has not answered in time.
-const TIMED_OUT: &str = " timed out (";
 
 /// Follows the events and the log of a session until it has a connection.
 pub(crate) struct InitialConnect {
@@ -36,10 +33,45 @@ struct Progress {
     /// Whether all addresses have failed, so that requests no longer wait.
     have_all_failed: bool,
     is_first_round_over: bool,
-    /// The log lines of failed attempts that have not been reported yet.
-    unreported: Vec<String>,
+    /// The problems that have not been reported yet.
+    unreported: Vec<Problem>,
     /// The reasons that have been printed, so that none is printed twice.
     reported: BTreeSet<String>,
+}
+
+/// A warning or an error of the client before its first connection.
+enum Problem {
+    /// An attempt to connect has failed.
+    Attempt(ConnectionFailure),
+    /// Any other problem, with its log line.
+    Other(String),
+}
+
+impl Problem {
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::Attempt(failure) if failure.cause == FailureCause::TimedOut)
+    }
+
+    /// Returns the text for the user. It may query the server.
+    fn into_reason(self) -> String {
+        let ConnectionFailure { server, cause, errno, reason } = match self {
+            Self::Attempt(failure) => failure,
+            Self::Other(line) => return line,
+        };
+
+        // The driver reports the end of the stream as `EHOSTDOWN`, like the C client.
+        let is_closed_by_server = errno == Errno::HOSTDOWN.raw_os_error();
+        let is_misunderstood =
+            matches!(cause, FailureCause::Protocol | FailureCause::UnexpectedResponse);
+        if cause == FailureCause::TlsUnanswered {
+            format!("{server}: {TLS_UNANSWERED}")
+        } else if is_closed_by_server || is_misunderstood {
+            // The connection was made, and ended without a session.
+            query::diagnose_session_failure(&server)
+        } else {
+            format!("{server}: {}", reason.split(')').next().unwrap_or_default())
+        }
+    }
 }
 
 impl Progress {
@@ -48,8 +80,9 @@ impl Progress {
     /// session timeout, so that server may just be slow.
     fn end_round(&mut self) -> bool {
         let is_first = !std::mem::replace(&mut self.is_first_round_over, true);
-        let mut attempts = self.unreported.iter().filter(|line| line.starts_with("Socket "));
-        is_first && attempts.clone().count() > 1 && attempts.any(|line| line.contains(TIMED_OUT))
+        let attempts =
+            self.unreported.iter().filter(|it| matches!(it, Problem::Attempt(_))).count();
+        is_first && attempts > 1 && self.unreported.iter().any(Problem::is_timeout)
     }
 }
 
@@ -78,29 +111,34 @@ impl InitialConnect {
 
     /// Notes a line of the client's log. After the first connection it would disturb the user's
     /// output, and is dropped.
-    pub(crate) fn note_log(&self, level: Level, line: &str) {
+    pub(crate) fn note_log(&self, level: Level, event: &LogEvent, line: &str) {
         let mut progress = self.progress();
         if level > Level::Warn || progress.has_connected {
             return;
         }
 
-        let is_round_over = line.starts_with(ALL_HAVE_FAILED);
-        if !is_round_over {
-            progress.unreported.push(line.to_owned());
-        } else if progress.end_round() {
-            return;
-        }
+        let have_all_failed = match event {
+            LogEvent::RoundFailed => !progress.end_round(),
+            LogEvent::ConnectionFailed(failure) => {
+                progress.unreported.push(Problem::Attempt(failure.clone()));
+                progress.is_first_round_over && failure.cause == FailureCause::TimedOut
+            }
+            LogEvent::HostUnresolved => {
+                progress.unreported.push(Problem::Other(line.to_owned()));
+                false
+            }
+            // These are TLS or authentication errors, which trying another server will not fix.
+            _ => {
+                progress.unreported.push(Problem::Other(line.to_owned()));
+                self.report(&mut progress);
+                false
+            }
+        };
 
-        if is_round_over || (progress.is_first_round_over && line.contains(TIMED_OUT)) {
+        if have_all_failed {
             self.report(&mut progress);
             progress.have_all_failed = true;
             self.changed.notify_all();
-            return;
-        }
-
-        // Other lines are TLS or authentication errors, which trying another server will not fix.
-        if !line.starts_with("Socket ") && !line.starts_with("could not resolve ") {
-            self.report(&mut progress);
         }
     }
 
@@ -144,10 +182,10 @@ impl InitialConnect {
     }
 
     fn report(&self, progress: &mut Progress) {
-        for line in std::mem::take(&mut progress.unreported) {
-            // `reason` may query the server, and the command waits for the `progress` lock
+        for problem in std::mem::take(&mut progress.unreported) {
+            // This may query the server, and the command waits for the `progress` lock
             // meanwhile. So a signal must be able to abandon the query.
-            let Some(reason) = interrupt::run(move || reason(&line)) else { return };
+            let Some(reason) = interrupt::run(move || problem.into_reason()) else { return };
             if progress.reported.insert(reason.clone()) {
                 self.console.error(&format!("oxkeeper cli: {reason}"));
             }
@@ -155,37 +193,34 @@ impl InitialConnect {
     }
 }
 
-/// Returns the reason for a failed connection from a line of the client's log.
-fn reason(line: &str) -> String {
-    // `Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): ...`
-    let socket = line.strip_prefix("Socket ").and_then(|rest| rest.split_once(" zk retcode="));
-    let system = socket
-        .and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
-    match system {
-        Some((server, _)) if line.ends_with(TLS_UNANSWERED) => {
-            format!("{server}: {TLS_UNANSWERED}")
-        }
-        // The connection was made, and ended without a session.
-        Some((server, "Success" | "Host is down")) => query::diagnose_session_failure(server),
-        Some((server, text)) => format!("{server}: {text}"),
-        None => line.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn attempt(cause: FailureCause, reason: &str) -> ConnectionFailure {
+        let server = "127.0.0.1:1".to_owned();
+        ConnectionFailure { server, cause, errno: 0, reason: reason.to_owned() }
+    }
+
     #[test]
     fn connection_errors_are_shortened() {
-        for (line, short) in [
-            (
-                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused",
-                "127.0.0.1:1: Connection refused",
-            ),
-            ("could not resolve nobody.invalid:1", "could not resolve nobody.invalid:1"),
-        ] {
-            assert_eq!(reason(line), short);
+        let refused = Problem::Attempt(attempt(FailureCause::Socket, "Connection refused"));
+        assert_eq!(refused.into_reason(), "127.0.0.1:1: Connection refused");
+
+        let plaintext = Problem::Attempt(attempt(FailureCause::TlsUnanswered, "Host is down"));
+        assert_eq!(plaintext.into_reason(), format!("127.0.0.1:1: {TLS_UNANSWERED}"));
+    }
+
+    #[test]
+    fn requests_wait_for_a_second_round_only_if_one_of_several_attempts_timed_out() {
+        use FailureCause::{Socket, TimedOut};
+
+        for (causes, waits) in
+            [(&[Socket, TimedOut][..], true), (&[Socket, Socket], false), (&[TimedOut], false)]
+        {
+            let unreported = causes.iter().map(|it| Problem::Attempt(attempt(*it, ""))).collect();
+            let mut progress = Progress { unreported, ..Progress::default() };
+            assert_eq!([progress.end_round(), progress.end_round()], [waits, false], "{causes:?}");
         }
     }
 }

@@ -406,7 +406,7 @@ fn start_client(
             console.event(event);
             for_events.note_state(state);
         })
-        .on_log(move |level, line| for_log.note_log(level, line))
+        .on_log_event(move |level, event, line| for_log.note_log(level, event, line))
         .start()
         .map_err(|error| Failure::refused(format!("cannot connect: {error}")))
 }

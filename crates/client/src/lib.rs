@@ -16,6 +16,7 @@ mod buffers;
 mod chroot;
 mod client;
 mod connect_string;
+mod log_event;
 mod operation;
 mod options;
 mod output;
@@ -29,6 +30,8 @@ pub use buffers::clear_or_free;
 pub use chroot::Chroot;
 pub use client::{Client, MIN_LARGE_FRAME_BYTES, PartialFrame};
 pub use connect_string::{ConnectString, HostError, HostPort};
+#[doc(hidden)]
+pub use log_event::{ConnectionFailure, FailureCause, LogEvent};
 pub use operation::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, RawWatch, ReadOp, RequestBatch,
     SubmitError, TableKind, WatchesToRemove,

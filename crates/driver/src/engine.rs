@@ -10,7 +10,9 @@ use crate::Security;
 use crate::handle::{Inbox, Resolve};
 use crate::login::{Login, Step};
 use crate::tls::{self, TlsLayer};
-use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Output, RequestBatch, SaslStep};
+use oxkeeper_client::{
+    Batch, Client, HostPort, Input, Level, LogEvent, Output, RequestBatch, SaslStep,
+};
 use oxkeeper_net::Stream;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_sasl::{Initiator, InitiatorStep};
@@ -40,7 +42,7 @@ pub(crate) struct Turn {
     plain: Vec<u8>,
     /// The replies and events to deliver at the end of the turn.
     pub batch: Batch,
-    pub log: Vec<(Level, String)>,
+    pub log: Vec<(Level, LogEvent, String)>,
     /// Stays true until a read would block, since the poll is edge-triggered.
     pub is_link_readable: bool,
     /// Whether the connection has ended. There may be bytes left to read.
@@ -356,8 +358,11 @@ impl Engine {
                     // waited for the KDC. Log that cause instead of the connection's error.
                     let is_kdc_silent =
                         level == Level::Error && std::mem::take(&mut self.sasl.waits_for_kdc);
-                    let text = if is_kdc_silent { KDC_TIMEOUT_MESSAGE.to_owned() } else { text };
-                    turn.log.push((level, text));
+                    turn.log.push(if is_kdc_silent {
+                        (level, LogEvent::Other, KDC_TIMEOUT_MESSAGE.to_owned())
+                    } else {
+                        (level, self.client.take_log_event(), text)
+                    });
                     continue;
                 }
                 Output::Resolve(hosts) => Action::Resolve(hosts.to_vec()),
@@ -443,7 +448,7 @@ impl Engine {
     /// Begins TLS with the server at this address. `None` without TLS.
     fn start_tls(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
         let session = self.security.dial(&self.client.host_of(address), address, |warning| {
-            turn.log.push((Level::Error, warning))
+            turn.log.push((Level::Error, LogEvent::Other, warning))
         })?;
         Some(Box::new(TlsLayer::new(session)))
     }
@@ -476,7 +481,8 @@ impl Engine {
                 next
             }
             Err(reason) => {
-                turn.log.push((Level::Error, format!("SASL authentication failed: {reason}")));
+                let text = format!("SASL authentication failed: {reason}");
+                turn.log.push((Level::Error, LogEvent::Other, text));
                 return self.client.handle(now_ms, Input::Sasl(SaslStep::Failed));
             }
         };

@@ -8,8 +8,8 @@ use crate::engine::{Engine, Incoming, LINK, PROBE, Turn, WAKE};
 use crate::{Batch, Security};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_client::{
-    AddressFamily, Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests,
-    RequestBatch, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
+    AddressFamily, Chroot, Client, HostPort, Level, LogEvent, Operation, Options, Password,
+    PendingRequests, RequestBatch, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
 };
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_net::{AddressOrder, Wakeup};
@@ -31,6 +31,12 @@ pub trait Sink: Send {
     /// Writes a line to the log. It comes before the deliveries that it explains.
     fn log(&mut self, level: Level, text: &str) {
         to_log_crate(level, text);
+    }
+
+    /// Works like [`Sink::log`], and also says what the line reports. Not a stable interface.
+    #[doc(hidden)]
+    fn log_event(&mut self, level: Level, _event: &LogEvent, text: &str) {
+        self.log(level, text);
     }
 }
 
@@ -533,8 +539,8 @@ fn drive_engine(shared: &Shared, engine: &mut Engine, now_ms: u64, turn: &mut Tu
 }
 
 fn deliver(turn: &mut Turn, sink: &mut dyn Sink) {
-    for (level, text) in turn.log.drain(..) {
-        sink.log(level, &text);
+    for (level, event, text) in turn.log.drain(..) {
+        sink.log_event(level, &event, &text);
     }
     if !turn.batch.is_empty() {
         sink.deliver(&mut turn.batch);

@@ -5,8 +5,8 @@ use crate::{Batch, Delivery, Handle, Sink};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_client::reply::{self, MultiResult};
 use oxkeeper_client::{
-    AclRef, AddWatchMode, Completion, CreateMode, Level, Operation, PendingRequests, State,
-    SubmitError, TableKind, WatcherId, WatchesToRemove, text_of_wire, wire_text,
+    AclRef, AddWatchMode, Completion, CreateMode, Level, LogEvent, Operation, PendingRequests,
+    State, SubmitError, TableKind, WatcherId, WatchesToRemove, text_of_wire, wire_text,
 };
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, SessionId};
@@ -116,7 +116,7 @@ pub enum MultiOutcome {
 }
 
 /// A callback for log lines.
-type OnLog = Box<dyn FnMut(Level, &str) + Send>;
+type OnLog = Box<dyn FnMut(Level, &LogEvent, &str) + Send>;
 
 /// Configures and starts a [`ZooKeeper`].
 pub struct Builder {
@@ -166,8 +166,19 @@ impl Builder {
 
     /// Sets a callback for log lines. By default they go to the `log` crate.
     #[must_use]
-    pub fn on_log(mut self, mut on_log: impl FnMut(Level, &str) + Send + 'static) -> Self {
-        self.on_log = Some(Box::new(move |level, text| run_callback(|| on_log(level, text))));
+    pub fn on_log(self, mut on_log: impl FnMut(Level, &str) + Send + 'static) -> Self {
+        self.on_log_event(move |level, _, text| on_log(level, text))
+    }
+
+    /// Works like [`Self::on_log`], and also says what each line reports. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_log_event(
+        mut self,
+        mut on_log: impl FnMut(Level, &LogEvent, &str) + Send + 'static,
+    ) -> Self {
+        self.on_log =
+            Some(Box::new(move |level, event, text| run_callback(|| on_log(level, event, text))));
         self
     }
 
@@ -309,8 +320,12 @@ impl Sink for WaitingCallers {
     }
 
     fn log(&mut self, level: Level, text: &str) {
+        self.log_event(level, &LogEvent::Other, text);
+    }
+
+    fn log_event(&mut self, level: Level, event: &LogEvent, text: &str) {
         match &mut self.on_log {
-            Some(on_log) => on_log(level, text),
+            Some(on_log) => on_log(level, event, text),
             None => to_log_crate(level, text),
         }
     }

@@ -7,7 +7,9 @@
 use super::session::ConnectResponse;
 use super::{Client, NEVER_MS, PING_XID, Phase, QueuedOutput, SET_WATCHES_XID};
 use crate::operation::{begin_frame, finish_frame, push_empty_request};
-use crate::{Level, SaslStep, State, SubmitError, TLS_UNANSWERED};
+use crate::{
+    ConnectionFailure, FailureCause, Level, LogEvent, SaslStep, State, SubmitError, TLS_UNANSWERED,
+};
 use core::net::SocketAddr;
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 
@@ -179,7 +181,7 @@ impl Client {
             "connection to {} timed out (exceeded timeout by {late_ms}ms)",
             self.server_text()
         );
-        self.log_failure(ErrorCode::OPERATION_TIMEOUT, ETIMEDOUT, &text);
+        self.log_failure(FailureCause::TimedOut, ErrorCode::OPERATION_TIMEOUT, ETIMEDOUT, &text);
 
         // If the attempt was cut short, the requests have not waited for the full read timeout yet.
         // Keep them for the next server instead of failing them.
@@ -229,7 +231,8 @@ impl Client {
     pub(super) fn begin_handshake(&mut self) {
         self.phase = Phase::Handshake;
         self.state = State::Associating;
-        self.log(Level::Info, format!("initiated connection to server {}", self.server_text()));
+        let text = format!("initiated connection to server {}", self.server_text());
+        self.log(Level::Info, LogEvent::Other, text);
         self.session.push_connect_request(self.options.can_be_read_only, self.link.unsent.tail());
     }
 
@@ -237,7 +240,12 @@ impl Client {
         let expected = self.session.id_to_resume();
         if expected != SessionId::NONE && expected != response.session {
             let text = format!("sessionId={:#x} has expired.", expected.0);
-            self.log_failure(ErrorCode::SESSION_EXPIRED, ESTALE, &text);
+            self.log_failure(
+                FailureCause::SessionExpired,
+                ErrorCode::SESSION_EXPIRED,
+                ESTALE,
+                &text,
+            );
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
             return;
         }
@@ -290,6 +298,7 @@ impl Client {
         if error != ErrorCode::OK {
             self.log(
                 Level::Error,
+                LogEvent::SaslRejected,
                 "SASL authentication failed: the server rejected the credentials; see the server \
                  log for the reason"
                     .to_owned(),
@@ -318,7 +327,7 @@ impl Client {
             self.session.timeout_ms,
             if self.session.is_read_only { "(READ-ONLY mode)" } else { "" },
         );
-        self.log(Level::Info, text);
+        self.log(Level::Info, LogEvent::SessionEstablished, text);
 
         self.probe = Probe::new(self.now_ms);
         self.lookup.connected(self.now_ms);
@@ -337,11 +346,13 @@ impl Client {
     pub(super) fn on_auth_response(&mut self, error: ErrorCode) {
         let scheme = self.credentials.first().map(super::Credentials::scheme).unwrap_or_default();
         if error == ErrorCode::OK {
-            self.log(Level::Info, format!("Authentication scheme {scheme} succeeded"));
+            let text = format!("Authentication scheme {scheme} succeeded");
+            self.log(Level::Info, LogEvent::AuthAnswered, text);
             self.end_auth(ErrorCode::OK);
         } else {
             self.log(
                 Level::Error,
+                LogEvent::AuthAnswered,
                 format!("Authentication scheme {scheme} failed. Connection closed."),
             );
             self.end_auth(error);
@@ -371,7 +382,8 @@ impl Client {
             return;
         }
 
-        self.log(Level::Info, format!("r/w server found at {address}"));
+        let text = format!("r/w server found at {address}");
+        self.log(Level::Info, LogEvent::ReadWriteServerFound, text);
         self.drop_link();
         self.outputs.push(QueuedOutput::Session(State::Connecting));
         self.fail_all(ErrorCode::CONNECTION_LOSS);
@@ -386,26 +398,27 @@ impl Client {
 /// The end of a connection.
 impl Client {
     pub(super) fn on_disconnected(&mut self, errno: i32, reason: &str, tls: bool) {
-        let text = match self.phase {
-            Phase::Connecting => "server refused to accept the client",
+        let (cause, text) = match self.phase {
+            Phase::Connecting => (FailureCause::Socket, "server refused to accept the client"),
             Phase::Tls if !tls && !self.link.has_answered => {
-                &format!("error in ssl connect: {TLS_UNANSWERED}")
+                (FailureCause::TlsUnanswered, &*format!("error in ssl connect: {TLS_UNANSWERED}"))
             }
-            Phase::Tls => "error in ssl connect",
+            Phase::Tls => (FailureCause::TlsHandshake, "error in ssl connect"),
             Phase::Handshake | Phase::Sasl { .. } | Phase::Open => {
-                "failed while receiving a server response"
+                (FailureCause::Socket, "failed while receiving a server response")
             }
             Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over => return,
         };
 
         let error = if tls { SubmitError::TLS } else { ErrorCode::CONNECTION_LOSS };
-        self.log_failure(error, (errno, reason), text);
+        self.log_failure(cause, error, (errno, reason), text);
         self.connection_lost(error);
     }
 
     /// Disconnects from a server that has broken the protocol.
     pub(super) fn protocol_error(&mut self, what: &str) {
-        self.log_failure(ErrorCode::CONNECTION_LOSS, NO_ERRNO, &format!("the server sent {what}"));
+        let text = format!("the server sent {what}");
+        self.log_failure(FailureCause::Protocol, ErrorCode::CONNECTION_LOSS, NO_ERRNO, &text);
         self.disconnect(ErrorCode::CONNECTION_LOSS);
     }
 
@@ -461,6 +474,7 @@ impl Client {
 
         self.log(
             Level::Warn,
+            LogEvent::RoundFailed,
             format!("Delaying connection after exhaustively trying all servers [{hosts}]"),
         );
         self.phase = Phase::Waiting { until_ms: self.now_ms + self.session.retry_backoff_ms() };
@@ -538,20 +552,21 @@ impl Client {
         self.servers.current().map_or_else(|| ":0".to_string(), |address| address.to_string())
     }
 
-    pub(super) fn log(&mut self, level: Level, text: String) {
-        self.outputs.push(QueuedOutput::Log(level, text));
+    pub(super) fn log(&mut self, level: Level, event: LogEvent, text: String) {
+        self.outputs.push(QueuedOutput::Log(level, event, text));
     }
 
     pub(super) fn log_failure(
         &mut self,
+        cause: FailureCause,
         code: ErrorCode,
         (errno, reason): (i32, &str),
         what: &str,
     ) {
         let server = self.server_text();
-        self.log(
-            Level::Error,
-            format!("Socket {server} zk retcode={}, errno={errno}({reason}): {what}", code.0),
-        );
+        let text =
+            format!("Socket {server} zk retcode={}, errno={errno}({reason}): {what}", code.0);
+        let failure = ConnectionFailure { server, cause, errno, reason: reason.to_owned() };
+        self.log(Level::Error, LogEvent::ConnectionFailed(failure), text);
     }
 }

@@ -6,7 +6,7 @@
 //! `Connecting` event for it, unless the move fails or takes too long.
 
 use super::{Client, NEVER_MS, Phase, QueuedOutput};
-use crate::{Level, State};
+use crate::{Level, LogEvent, State};
 use core::num::NonZeroU32;
 use oxkeeper_proto::{ErrorCode, SessionId};
 use std::collections::VecDeque;
@@ -119,7 +119,7 @@ impl Client {
             let id = self.session.id.0;
             let silent_ms = now_ms - self.deadlines.last_contact_ms;
             let text = format!("Session {id:#x} expired: no server answered for {silent_ms} ms");
-            self.log(Level::Error, text);
+            self.log(Level::Error, LogEvent::Other, text);
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
         }
 
@@ -138,7 +138,8 @@ impl Client {
             requests.extend(self.requests.take_first());
         }
         self.outputs.push(QueuedOutput::Failed { requests, error: ErrorCode::REQUEST_TIMEOUT });
-        self.log(Level::Error, format!("Request timed out on server {}", self.server_text()));
+        let text = format!("Request timed out on server {}", self.server_text());
+        self.log(Level::Error, LogEvent::Other, text);
 
         if self.phase == Phase::Open {
             self.disconnect(ErrorCode::CONNECTION_LOSS);

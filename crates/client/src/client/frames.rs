@@ -5,7 +5,7 @@ use super::connection::NO_ERRNO;
 use super::session::ConnectResponse;
 use super::{AUTH_XID, Client, EVENT_XID, PING_XID, Phase, SET_WATCHES_XID};
 use crate::operation::{Pending, WatchEffect};
-use crate::{Completion, Output, PendingRequests, WatchEvent};
+use crate::{Completion, FailureCause, Output, PendingRequests, WatchEvent};
 use oxkeeper_proto::{ErrorCode, JuteError, Reader};
 use std::ops::Range;
 
@@ -170,7 +170,8 @@ impl Client {
             let text = format!(
                 "unexpected server response: expected {xid:#x}, but received {expected:#x}"
             );
-            self.log_failure(ErrorCode::RUNTIME_INCONSISTENCY, NO_ERRNO, &text);
+            let cause = FailureCause::UnexpectedResponse;
+            self.log_failure(cause, ErrorCode::RUNTIME_INCONSISTENCY, NO_ERRNO, &text);
             self.disconnect(ErrorCode::RUNTIME_INCONSISTENCY);
             return Frame::Done;
         }

@@ -3,7 +3,7 @@
 
 use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::servers::Update;
-use crate::{HostPort, Level};
+use crate::{HostPort, Level, LogEvent};
 use core::net::{IpAddr, SocketAddr};
 use oxkeeper_proto::ErrorCode;
 
@@ -195,8 +195,8 @@ impl Client {
 
         for (host, addresses) in self.options.hosts.iter().zip(&addresses) {
             if addresses.is_empty() {
-                self.outputs
-                    .push(QueuedOutput::Log(Level::Warn, format!("could not resolve {host}")));
+                let text = format!("could not resolve {host}");
+                self.outputs.push(QueuedOutput::Log(Level::Warn, LogEvent::HostUnresolved, text));
             }
         }
 

@@ -33,8 +33,8 @@ use crate::operation::{RequestBatch, WatchEffect, push_empty_request, server_pat
 use crate::servers::Servers;
 use crate::watches::Watches;
 use crate::{
-    Chroot, Input, Level, NotedRequest, Operation, Options, Output, Password, PendingRequests,
-    State, SubmitError, TableKind, WatcherId, WatchesToRemove, path,
+    Chroot, Input, Level, LogEvent, NotedRequest, Operation, Options, Output, Password,
+    PendingRequests, State, SubmitError, TableKind, WatcherId, WatchesToRemove, path,
 };
 use connection::Probe;
 use core::net::SocketAddr;
@@ -390,6 +390,7 @@ impl Client {
 
         self.log(
             Level::Info,
+            LogEvent::Closing,
             format!(
                 "Closing zookeeper sessionId={:#x} to {}\n",
                 self.session.id.0,

@@ -3,7 +3,7 @@
 
 use super::Client;
 use crate::operation::Pending;
-use crate::{Completion, Level, Output, SessionEvent, State, WatcherId};
+use crate::{Completion, Level, LogEvent, Output, SessionEvent, State, WatcherId};
 use core::net::SocketAddr;
 use oxkeeper_proto::{ErrorCode, OpCode};
 use std::collections::VecDeque;
@@ -30,7 +30,7 @@ pub(super) enum QueuedOutput {
         error: ErrorCode,
     },
     Closed,
-    Log(Level, String),
+    Log(Level, LogEvent, String),
 }
 
 /// The queue, and memory that outputs borrow.
@@ -41,6 +41,8 @@ pub(super) struct Outputs {
     pub watchers: Vec<WatcherId>,
     /// SASL token that was polled last.
     token: Vec<u8>,
+    /// The subject of the log line that was polled last.
+    log_event: LogEvent,
 }
 
 impl Outputs {
@@ -72,6 +74,13 @@ impl Outputs {
 }
 
 impl Client {
+    /// Returns the subject of the [`Output::Log`] that was polled last. It is not part of that
+    /// output, whose fields are stable.
+    #[doc(hidden)]
+    pub fn take_log_event(&mut self) -> LogEvent {
+        std::mem::take(&mut self.outputs.log_event)
+    }
+
     /// Takes the next output from the queue.
     pub(super) fn poll_queue(&mut self) -> Option<Output<'_>> {
         if let Some((pending, error)) = self.outputs.take_failed() {
@@ -104,7 +113,10 @@ impl Client {
                 Output::Completed(without_reply(tag, OpCode::AUTH, 0, error))
             }
             QueuedOutput::Closed => Output::Closed,
-            QueuedOutput::Log(level, text) => Output::Log(level, text),
+            QueuedOutput::Log(level, event, text) => {
+                self.outputs.log_event = event;
+                Output::Log(level, text)
+            }
         })
     }
 }

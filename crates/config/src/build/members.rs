@@ -281,11 +281,12 @@ impl Loader {
 
     fn report_missing_my_id(&mut self, config: &Config) {
         // If `myid` exists but is invalid, `read_my_id` has reported that already.
-        if self.problems.iter().any(|problem| problem.contains("myid")) {
+        let data_dir = self.get(rows::DATA_DIR);
+        if data_dir.as_ref().is_some_and(|directory| directory.join("myid").is_file()) {
             return;
         }
 
-        let path = self.get(rows::DATA_DIR).unwrap_or_default().join("myid");
+        let path = data_dir.unwrap_or_default().join("myid");
         let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
         self.problems.push(format!(
             "myid file is missing: write this server's id, the N of its server.N line ({}), \
