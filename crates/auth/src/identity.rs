@@ -2,6 +2,7 @@
 
 use crate::address;
 use core::net::IpAddr;
+use oxkeeper_proto::java_string;
 
 /// The most identities that a connection can have through `addauth`. Each write that a learner
 /// forwards carries all of them, so this must stay below the 10,000 that a leader accepts.
@@ -94,11 +95,7 @@ pub fn user_name(identity: &Identity) -> &str {
 
 /// Returns the bin of an identity in Java's hash table, from `Id.hashCode`.
 fn bin(identity: &Identity, bins: usize) -> usize {
-    let hash = 17_i32.wrapping_mul(37).wrapping_add(java_hash(&identity.scheme));
-    let hash = hash.wrapping_mul(37).wrapping_add(java_hash(&identity.id)) as u32;
+    let hash = 17_u32.wrapping_mul(37).wrapping_add(java_string::hash(&identity.scheme));
+    let hash = hash.wrapping_mul(37).wrapping_add(java_string::hash(&identity.id));
     ((hash ^ (hash >> 16)) & 0x7fff_ffff) as usize & (bins - 1)
-}
-
-fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }

@@ -8,19 +8,13 @@ use crate::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
 use oxkeeper_proto::path::SYSTEM;
 use serde_json::{Value, json};
 
 /// Name and version of the format in the first line.
 pub(crate) const FORMAT: &str = "oxkeeper-export";
 pub(crate) const FORMAT_VERSION: u64 = 1;
-/// `ephemeralOwner` of a container.
-const CONTAINER_OWNER: i64 = i64::MIN;
-/// The `ephemeralOwner` of a TTL znode without its time to live. The session ids of ZooKeeper 3.4.5
-/// also begin with 0xff, but do not continue with two zero bytes.
-const TTL_FLAG: i64 = 0xff << 56;
-/// The bits of a TTL znode's `ephemeralOwner` that hold the time to live, in milliseconds.
-pub(crate) const TTL_MASK: i64 = 0xff_ffff_ffff;
 
 /// The kind of a znode, which its `ephemeralOwner` encodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +34,7 @@ impl Kind {
         match owner {
             0 => Self::Persistent,
             CONTAINER_OWNER => Self::Container,
+            // The session ids of ZooKeeper 3.4.5 also begin with 0xff, but not with the whole flag.
             _ if owner & !TTL_MASK == TTL_FLAG => Self::Ttl(owner & TTL_MASK),
             _ => Self::Ephemeral(owner),
         }

@@ -4,6 +4,7 @@
 use crate::text;
 use oxkeeper_java_text::number::NumberError;
 use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_proto::java_string;
 use std::net::Ipv6Addr;
 
 /// What is wrong with a list of members. It is shown as Java's message.
@@ -210,9 +211,7 @@ fn java_bucket_count(entries: usize) -> usize {
 
 /// Computes the hash of a string in Java's hash table.
 fn java_hash(key: &str) -> usize {
-    let hash = key
-        .encode_utf16()
-        .fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)));
+    let hash = java_string::hash(key);
     (hash ^ (hash >> 16)) as usize
 }
 

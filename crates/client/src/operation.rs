@@ -1,6 +1,7 @@
 //! Requests and their encoding.
 
 use crate::{Chroot, WatcherId, path};
+use oxkeeper_proto::owner::TTL_MASK as MAX_TTL_MS;
 use oxkeeper_proto::{ErrorCode, OpCode, Write};
 
 /// An entry of an ACL.
@@ -71,9 +72,6 @@ impl CreateMode {
         }
     }
 }
-
-/// The longest time to live that servers accept, milliseconds (40 bits).
-const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 
 /// What a persistent watch covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,12 @@
 //! Sorts entries into the order of Java's hash tables, in which SnapshotFormatter prints children
 //! and sessions. Outputs of both programs can then be compared line by line.
 
+use oxkeeper_proto::java_string;
+
 /// Sorts names as a `HashSet<String>` with this initial capacity does. They must be in the order of
 /// their insertion.
 pub fn sort_like_hash_set<T>(names: Vec<T>, capacity: usize, text: impl Fn(&T) -> &str) -> Vec<T> {
-    order(names, capacity, |name| string_hash(text(name)))
+    order(names, capacity, |name| java_string::hash(text(name)))
 }
 
 /// Sorts entries as a `HashMap` with keys of type `Long` does. They must be in the order of their
@@ -14,16 +16,6 @@ pub fn sort_like_hash_map<T>(entries: Vec<T>, key: impl Fn(&T) -> i64) -> Vec<T>
         let key = key(entry);
         (key ^ (key as u64 >> 32) as i64) as u32
     })
-}
-
-/// Computes `String.hashCode`.
-fn string_hash(text: &str) -> u32 {
-    let step = |hash: u32, unit: u32| hash.wrapping_mul(31).wrapping_add(unit);
-    if text.is_ascii() {
-        text.bytes().fold(0, |hash, byte| step(hash, u32::from(byte)))
-    } else {
-        text.encode_utf16().fold(0, |hash, unit| step(hash, u32::from(unit)))
-    }
 }
 
 /// Sorts items by the bins of Java's table, and within a bin by insertion. The number of bins is a
@@ -64,11 +56,11 @@ mod tests {
 
     #[test]
     fn names_are_listed_as_a_java_hash_set_lists_them() {
-        assert_eq!(string_hash("abc"), 96354);
-        assert_eq!(string_hash("日本"), 835_047);
+        assert_eq!(java_string::hash("abc"), 96354);
+        assert_eq!(java_string::hash("日本"), 835_047);
         let listed = sort_like_hash_set(vec!["quota", "config", "b", "a", "ba"], 8, |name| name);
         let bin = |name: &str| {
-            let hash = string_hash(name);
+            let hash = java_string::hash(name);
             (hash ^ hash >> 16) & 7
         };
         assert!(listed.windows(2).all(|pair| bin(pair[0]) <= bin(pair[1])), "{listed:?}");

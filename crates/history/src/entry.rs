@@ -1,5 +1,6 @@
 //! The results of a history search: changes, gaps in the transaction logs, and session metadata.
 
+pub use oxkeeper_proto::owner::Kind;
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Zxid};
 use oxkeeper_store::session_log::{Client, SessionLogEntry};
 use std::fmt;
@@ -103,19 +104,6 @@ impl Action {
             Self::Refused(_) => "error",
         }
     }
-}
-
-/// The kind of a znode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// It stays until a client deletes it.
-    Persistent,
-    /// It is deleted after its last child.
-    Container,
-    /// It has this time to live, in milliseconds.
-    Ttl(i64),
-    /// It is deleted with this session.
-    Ephemeral(SessionId),
 }
 
 /// Why a session has ended.

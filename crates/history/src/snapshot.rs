@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::files::{History, Snapshot};
 use crate::query::Scope;
 use crate::subtree::{Node, Retention, Subtree};
+use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_MASK};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclEntry, Reader, Record as _, SessionId, Zxid, acl, java_string, path};
 use oxkeeper_store::snapshot::SnapshotReader;
@@ -16,10 +17,6 @@ use std::io::{self, BufRead as _, Read as _};
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
-/// The `ephemeralOwner` of a container.
-const CONTAINER: i64 = i64::MIN;
-/// The bits of a TTL znode's `ephemeralOwner` that hold its time to live.
-const TTL_MASK: i64 = (1 << 40) - 1;
 /// The serialised length of a [`StatPersisted`].
 const STAT_BYTES: usize = 60;
 
@@ -158,7 +155,7 @@ impl History<'_> {
 
             let kind = match stat.ephemeral_owner {
                 0 => Kind::Persistent,
-                CONTAINER => Kind::Container,
+                CONTAINER_OWNER => Kind::Container,
                 id if is_like_ttl(id) && !ttl_like_sessions.contains(&id) => {
                     Kind::Ttl(id & TTL_MASK)
                 }

@@ -11,8 +11,8 @@ use crate::error::Error;
 use crate::query::Scope;
 use oxkeeper_proto::records::{Acl, TxnHeader};
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
+use oxkeeper_proto::znode_change::{DeleteCause, NewZnode, ZnodeChange, for_each_change};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid, acl, path};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The memory of a znode beside its path and value, roughly.
@@ -70,16 +70,6 @@ pub(crate) struct Subtree<'a> {
     /// The estimated memory of `nodes`, which must not exceed `max_bytes`.
     bytes: usize,
     max_bytes: usize,
-}
-
-/// The arguments of all kinds of create.
-struct Creation<'a> {
-    path: &'a str,
-    data: Option<&'a [u8]>,
-    acl: &'a [Acl<'a>],
-    kind: Kind,
-    /// The parent's `cversion` after the create, or -1 if it was not logged.
-    parent_sequence: i32,
 }
 
 impl<'a> Subtree<'a> {
@@ -189,31 +179,20 @@ impl<'a> Subtree<'a> {
 
     /// Returns whether reporting `txn` needs state that only a snapshot can supply: the old value
     /// of a znode that it changes, or the ephemeral znodes that it deletes without listing them.
-    pub(crate) fn needs_snapshot_for(&self, txn: &Txn<'_>) -> bool {
-        let is_unknown = |path: &Option<Cow<'_, str>>| {
-            let is_whole =
-                |node: &Node| node.value.acl.is_some() && node.value.data != Data::Unknown;
-            self.keep == Retention::All
-                && self.scope.contains(text(path).as_bytes())
-                && !self.nodes.get(text(path)).is_some_and(is_whole)
-        };
+    pub(crate) fn needs_snapshot_for(&self, logged: &LoggedTxn<'_>) -> bool {
+        if self.is_complete {
+            return false;
+        }
 
-        !self.is_complete
-            && match txn {
-                Txn::CloseSession(None) => true,
-                Txn::CloseSession(Some(t)) => t.paths2_delete.iter().flatten().any(is_unknown),
-                Txn::Delete(t) | Txn::DeleteContainer(t) => is_unknown(&t.path),
-                Txn::SetData(t) | Txn::Reconfig(t) => is_unknown(&t.path),
-                Txn::SetAcl(t) => is_unknown(&t.path),
-                Txn::Multi(parts) => parts.iter().any(|part| self.needs_snapshot_for(part)),
-                Txn::CreateSession(_)
-                | Txn::Create(_)
-                | Txn::Create2(_)
-                | Txn::CreateTtl(_)
-                | Txn::CreateContainer(_)
-                | Txn::Check(_)
-                | Txn::Error(_) => false,
-            }
+        let is_whole = |node: &Node| node.value.acl.is_some() && node.value.data != Data::Unknown;
+        let mut is_needed = matches!(logged.txn, Txn::CloseSession(None));
+        for_each_change(&logged.header, &logged.txn, &mut |path, change| {
+            is_needed |= self.keep == Retention::All
+                && !matches!(change, ZnodeChange::Create(_))
+                && self.scope.contains(path.as_bytes())
+                && !self.nodes.get(path).is_some_and(is_whole);
+        });
+        is_needed
     }
 
     /// Applies a transaction, and reports its changes within the scope.
@@ -222,102 +201,87 @@ impl<'a> Subtree<'a> {
         logged: &LoggedTxn<'_>,
         report: &mut impl FnMut(Change<'_>),
     ) -> Result<(), Error> {
-        if write_error(&logged.txn).is_none() {
-            self.apply_part(&logged.header, &logged.txn, report);
+        let header = &logged.header;
+        for_each_change(header, &logged.txn, &mut |path, change| {
+            self.apply_change(header, path, change, report);
+        });
+
+        // Older releases list no paths, so also delete the session's known ephemeral znodes.
+        if matches!(logged.txn, Txn::CloseSession(_)) {
+            let session = SessionId(header.client_id);
+            let owned = self.ephemerals.range((session, String::new())..);
+            let owned = owned.take_while(|(owner, _)| *owner == session);
+            for path in owned.map(|(_, path)| path.clone()).collect::<Vec<_>>() {
+                self.apply_change(
+                    header,
+                    &path,
+                    ZnodeChange::Delete(DeleteCause::SessionEnd),
+                    report,
+                );
+            }
         }
         self.check_budget(0)
     }
 
-    fn apply_part(
+    fn apply_change(
         &mut self,
         header: &TxnHeader,
-        txn: &Txn<'_>,
+        path: &str,
+        change: ZnodeChange<'_>,
         report: &mut impl FnMut(Change<'_>),
     ) {
-        let session = SessionId(header.client_id);
-        let zxid = Zxid(header.zxid);
-
-        let creation = |path, data, acl: Option<_>, kind, parent_sequence| Creation {
-            path: text(path),
-            data,
-            acl: acl.unwrap_or_default(),
-            kind,
-            parent_sequence,
-        };
-
-        match txn {
-            Txn::Create(t) | Txn::Create2(t) => {
-                let kind = if t.ephemeral { Kind::Ephemeral(session) } else { Kind::Persistent };
-                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
-                self.create(zxid, &new, report);
-            }
-            Txn::CreateTtl(t) => {
-                let kind = Kind::Ttl(t.ttl);
-                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
-                self.create(zxid, &new, report);
-            }
-            Txn::CreateContainer(t) => {
-                let kind = Kind::Container;
-                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
-                self.create(zxid, &new, report);
-            }
-            Txn::Delete(t) => self.delete(zxid, text(&t.path), Action::Delete, report),
-            Txn::DeleteContainer(t) => self.delete(zxid, text(&t.path), Action::Reap, report),
-            Txn::SetData(t) | Txn::Reconfig(t) => {
-                let action = match txn {
-                    Txn::Reconfig(_) => Action::Reconfig,
-                    _ => Action::SetData { version: t.version },
-                };
-                let size = t.data.map_or(0, <[u8]>::len);
-                let reports_values = self.reports_values;
-                let set = |value: &mut Value| {
-                    value.data = if reports_values { Data::of(t.data) } else { Data::Unknown };
-                };
-                self.set(zxid, text(&t.path), action, Some(size), set, report);
-            }
-            Txn::SetAcl(t) => {
-                let action = Action::SetAcl { version: t.version };
-                let records = t.acl.as_deref().unwrap_or_default();
-                let set = |value: &mut Value| value.acl = Some(acl_of(records));
-                self.set(zxid, text(&t.path), action, None, set, report);
-            }
-            Txn::CloseSession(listed) => {
-                let action = Action::DeleteWithSession(session_end_reason(header));
-                for path in listed.iter().flat_map(|t| t.paths2_delete.iter().flatten()) {
-                    self.delete(zxid, text(path), action.clone(), report);
-                }
-
-                // Older releases list no paths, so also delete the session's known ephemeral
-                // znodes.
-                let owned = self.ephemerals.range((session, String::new())..);
-                let owned = owned.take_while(|(owner, _)| *owner == session);
-                for path in owned.map(|(_, path)| path.clone()).collect::<Vec<_>>() {
-                    self.delete(zxid, &path, action.clone(), report);
-                }
-            }
-            Txn::Multi(parts) => {
-                for part in parts {
-                    self.apply_part(header, part, report);
-                }
-            }
-            Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
-        }
-    }
-
-    fn create(&mut self, zxid: Zxid, new: &Creation<'_>, report: &mut impl FnMut(Change<'_>)) {
-        let Creation { path, data, kind, parent_sequence, .. } = *new;
         if !self.scope.contains(path.as_bytes()) {
             return;
         }
 
+        let zxid = Zxid(header.zxid);
+        match change {
+            ZnodeChange::Create(new) => self.create(zxid, path, new, report),
+            ZnodeChange::Delete(cause) => {
+                let action = match cause {
+                    DeleteCause::Request => Action::Delete,
+                    DeleteCause::Reaped => Action::Reap,
+                    DeleteCause::SessionEnd => {
+                        Action::DeleteWithSession(session_end_reason(header))
+                    }
+                };
+                self.delete(zxid, path, action, report);
+            }
+            ZnodeChange::SetData { data, version, is_reconfig } => {
+                let action =
+                    if is_reconfig { Action::Reconfig } else { Action::SetData { version } };
+                let size = data.map_or(0, <[u8]>::len);
+                let reports_values = self.reports_values;
+                let set = |value: &mut Value| {
+                    value.data = if reports_values { Data::of(data) } else { Data::Unknown };
+                };
+                self.set(zxid, path, action, Some(size), set, report);
+            }
+            ZnodeChange::SetAcl { acl, version } => {
+                let set = |value: &mut Value| value.acl = Some(acl_of(acl));
+                self.set(zxid, path, Action::SetAcl { version }, None, set, report);
+            }
+        }
+    }
+
+    fn create(
+        &mut self,
+        zxid: Zxid,
+        path: &str,
+        new: NewZnode<'_>,
+        report: &mut impl FnMut(Change<'_>),
+    ) {
+        let NewZnode { data, kind, parent_cversion, .. } = new;
+
         let parent = path::split(path).map_or("/", |(parent, _)| parent);
         let parent = if parent.is_empty() { "/" } else { parent };
         match self.nodes.get_mut(parent) {
-            // Releases before 3.4 do not log the counter.
-            Some(parent) if parent_sequence == -1 => {
-                parent.next_sequence = parent.next_sequence.wrapping_add(1);
+            Some(parent) => {
+                parent.next_sequence = match parent_cversion {
+                    Some(cversion) => parent.next_sequence.max(cversion),
+                    None => parent.next_sequence.wrapping_add(1),
+                };
             }
-            Some(parent) => parent.next_sequence = parent.next_sequence.max(parent_sequence),
             None if self.scope.contains(parent.as_bytes()) => self.inconsistent_zxid = Some(zxid),
             None => {}
         }
@@ -355,10 +319,6 @@ impl<'a> Subtree<'a> {
         set: impl Fn(&mut Value),
         report: &mut impl FnMut(Change<'_>),
     ) {
-        if !self.scope.contains(path.as_bytes()) {
-            return;
-        }
-
         if self.keep == Retention::All
             && let Some([before, after]) = self.change(path, &set)
         {
@@ -384,10 +344,6 @@ impl<'a> Subtree<'a> {
         action: Action,
         report: &mut impl FnMut(Change<'_>),
     ) {
-        if !self.scope.contains(path.as_bytes()) {
-            return;
-        }
-
         let removed = self.remove_with_descendants(path);
         // A missing znode is an inconsistency, except in a `closeSession`: ZooKeeper may list an
         // ephemeral znode there that a client has just deleted.
@@ -441,10 +397,4 @@ pub(crate) fn session_end_reason(header: &TxnHeader) -> CloseReason {
 fn acl_of(records: &[Acl<'_>]) -> oxkeeper_proto::AclList {
     let open = acl::open();
     if acl::is_same(&open, records) { open } else { acl::from_records(records) }
-}
-
-/// Returns a transaction's path. A null path, which no leader writes, becomes the empty path, which
-/// is in no scope.
-fn text<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
-    path.as_deref().unwrap_or_default()
 }

@@ -5,6 +5,7 @@ use crate::der::{self, Reader};
 use crate::error::corrupt;
 use crate::pbe::{self, Failure, Password};
 use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType, pem};
+use oxkeeper_proto::java_string;
 use sha1::{Digest, Sha1};
 use subtle::ConstantTimeEq;
 
@@ -155,10 +156,8 @@ fn certificate(kind: &str, bytes: &[u8]) -> Option<Certificate> {
 /// from the last to the first, and within each bucket the newest entry first.
 fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
     let bucket = |index: usize, count: usize| {
-        // This is Java's `String.hashCode`. `Hashtable` clears its sign bit.
-        let units = entries[index].alias.encode_utf16();
-        let hash = units.fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-        (hash & 0x7fff_ffff) as usize % count
+        // `Hashtable` clears the sign bit of the hash.
+        (java_string::hash(&entries[index].alias) & 0x7fff_ffff) as usize % count
     };
     let listed = |buckets: Vec<Vec<usize>>| buckets.into_iter().flatten().rev();
 

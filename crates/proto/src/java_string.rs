@@ -144,6 +144,33 @@ fn character(bytes: &[u8], length: usize) -> Step {
     }
 }
 
+/// Computes `String.hashCode`, which decides the order of Java's hash tables.
+pub fn hash(text: &str) -> u32 {
+    hash_utf8(text.as_bytes())
+}
+
+/// Works like [`hash`], without validating ASCII text first.
+///
+/// # Panics
+/// The text is not UTF-8.
+#[inline]
+pub fn hash_utf8(text: &[u8]) -> u32 {
+    let step = |hash: u32, unit: u32| hash.wrapping_mul(31).wrapping_add(unit);
+    if !text.is_ascii() {
+        let text = std::str::from_utf8(text).expect("the text is UTF-8");
+        return text.encode_utf16().fold(0, |hash, unit| step(hash, unit.into()));
+    }
+
+    // This does four steps at once.
+    let (fours, rest) = text.as_chunks::<4>();
+    let by_four = |hash: u32, four: &[u8; 4]| {
+        let [a, b, c, d] = four.map(u32::from);
+        hash.wrapping_mul(31 * 31 * 31 * 31)
+            .wrapping_add(a * (31 * 31 * 31) + b * (31 * 31) + c * 31 + d)
+    };
+    rest.iter().fold(fours.iter().fold(0, by_four), |hash, byte| step(hash, (*byte).into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -181,5 +208,11 @@ mod tests {
         ] {
             assert_eq!(decode(bytes), expected, "{bytes:x?}");
         }
+    }
+
+    #[test]
+    fn hashes_equal_those_of_java() {
+        let hashes = ["", "abc", "zookeeper", "é😀"].map(|text| hash(text).cast_signed());
+        assert_eq!(hashes, [0, 96_354, 1_600_681_804, 1_996_812]);
     }
 }

@@ -14,6 +14,7 @@ pub mod lineage;
 pub mod lock_recipe;
 pub mod mutant;
 pub mod op;
+pub mod owner;
 pub mod path;
 #[rustfmt::skip]
 pub mod records;
@@ -21,6 +22,7 @@ pub mod session;
 mod stat;
 pub mod txn;
 pub mod version;
+pub mod znode_change;
 pub mod zxid;
 
 pub use acl::{AclEntry, AclList};

@@ -16,6 +16,7 @@ use crate::rejections::RejectionReason;
 use crate::request::{CreateFields, CreateKind, Part, SetDataFields, WriteRequest, create_flags};
 use oxkeeper_auth::{Identity, PermissionCache, Schemes};
 use oxkeeper_proto::acl;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, ttl_owner};
 use oxkeeper_proto::records::{
     Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, DeleteRequest, DeleteTxn,
     ReconfigRequest, SetAclRequest, SetDataTxn, StatPersisted,
@@ -26,9 +27,7 @@ use oxkeeper_proto::{
     path, perms,
 };
 use oxkeeper_tree::Tree;
-use oxkeeper_tree::{
-    CONTAINER_OWNER, NodeDigest, OwnerKind, PlannedOp, StatsTrack, TreeOptions, ttl_owner,
-};
+use oxkeeper_tree::{NodeDigest, OwnerKind, PlannedOp, StatsTrack, TreeOptions};
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
 

@@ -46,4 +46,4 @@ pub use txn::change::{Change, ChangeSink, NoopSink};
 pub use txn::plan::{ChildKey, Plan, PlannedOp, enable_plan_verification};
 pub use znode::digest;
 pub use znode::digest::NodeDigest;
-pub use znode::owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
+pub use znode::owners::{OwnerKind, TtlChanges};

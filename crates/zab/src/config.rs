@@ -12,6 +12,7 @@ pub(crate) mod record;
 
 use crate::config::quorum::{Hierarchy, Quorum, Sid};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use oxkeeper_proto::java_string;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -664,8 +665,7 @@ fn properties_bucket(key: &str, keys: usize) -> usize {
         buckets *= 2;
     }
 
-    let hash =
-        key.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
+    let hash = java_string::hash(key);
     (hash ^ (hash >> 16)) as usize & 0x7fff_ffff & (buckets - 1)
 }
 

@@ -2,7 +2,7 @@
 //! byte order mark, UTF-16 and other line breaks are accepted.
 
 use super::json_objects::{MAX_OBJECT_BYTES, Objects, ReadError};
-use crate::export::{FORMAT, FORMAT_VERSION, Kind, Node, TTL_MASK};
+use crate::export::{FORMAT, FORMAT_VERSION, Kind, Node};
 use crate::failure::Failure;
 use crate::path::{self, PathError};
 use crate::text;
@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
 use oxkeeper_java_text::os_error_text;
+use oxkeeper_proto::owner::TTL_MASK;
 use serde_json::Value;
 use std::io::Read;
 

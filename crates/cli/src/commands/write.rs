@@ -10,11 +10,10 @@ use oxkeeper_driver::client::CreateMode;
 use oxkeeper_java_text::commons_cli::Parsed;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
+use oxkeeper_proto::owner::TTL_MASK as MAX_TTL_MS;
 use serde_json::json;
 use std::io::Read;
 
-/// The longest time to live, milliseconds (40 bits).
-const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 /// The limit on what `set --file` reads, because a file such as `/dev/zero` never ends.
 const MAX_FILE_BYTES: u64 = 128 << 20;
 

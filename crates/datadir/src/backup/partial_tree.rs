@@ -5,9 +5,9 @@
 
 use oxkeeper_proto::records::{StatPersisted, TxnHeader};
 use oxkeeper_proto::txn::Txn;
+use oxkeeper_proto::znode_change::{NewZnode, ZnodeChange, for_each_change};
+use oxkeeper_tree::NodeDigest;
 use oxkeeper_tree::digest::node_digest;
-use oxkeeper_tree::{CONTAINER_OWNER, NodeDigest, ttl_owner};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The tracked znodes, without their data. As in a snapshot, the root's path is empty. The value is
@@ -29,8 +29,8 @@ impl Node {
 impl PartialTree {
     /// Tracks the znodes that a transaction changes. Must precede [`Self::load`].
     pub(super) fn track(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
-        visit_writes(header, txn, &mut |path, _| {
-            self.0.insert(path.to_owned(), None);
+        for_each_change(header, txn, &mut |path, _| {
+            self.0.insert(key(path).to_owned(), None);
             self.0.insert(parent_of(path).to_owned(), None);
         });
     }
@@ -47,48 +47,51 @@ impl PartialTree {
     }
 
     /// Applies a transaction, which a fuzzy snapshot may already contain.
+    ///
+    /// An old `closeSession` does not list the ephemeral znodes that it deletes, so they are missed
+    /// here. If there were any, the digest does not match, and a trial restore decides.
     pub(super) fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
-        visit_writes(header, txn, &mut |path, write| self.write(header, path, write));
+        for_each_change(header, txn, &mut |path, change| self.write(header, key(path), change));
     }
 
-    fn write(&mut self, header: &TxnHeader, path: &str, write: Write<'_>) {
+    fn write(&mut self, header: &TxnHeader, path: &str, change: ZnodeChange<'_>) {
         let &TxnHeader { zxid, time, .. } = header;
-        match write {
-            Write::Create { data, owner, parent_cversion } => {
+        match change {
+            ZnodeChange::Create(NewZnode { data, kind, parent_cversion, .. }) => {
                 let stat = StatPersisted {
                     czxid: zxid,
                     mzxid: zxid,
                     pzxid: zxid,
                     ctime: time,
                     mtime: time,
-                    ephemeral_owner: owner,
+                    ephemeral_owner: kind.to_owner().unwrap_or_default(),
                     ..StatPersisted::default()
                 };
                 self.load(path, data, stat);
 
                 self.change_stat(parent_of(path), |parent| {
-                    // Old releases log -1 instead of the parent's new `cversion`.
-                    let next = parent.cversion.wrapping_add(1);
-                    let cversion = if parent_cversion == -1 { next } else { parent_cversion };
+                    let cversion = parent_cversion.unwrap_or(parent.cversion.wrapping_add(1));
                     if cversion > parent.cversion {
                         parent.cversion = cversion;
                         parent.pzxid = zxid;
                     }
                 });
             }
-            Write::Delete => {
+            ZnodeChange::Delete(_) => {
                 if let Some(node) = self.0.get_mut(path) {
                     *node = None;
                 }
                 self.change_stat(parent_of(path), |parent| parent.pzxid = parent.pzxid.max(zxid));
             }
-            Write::SetData { data, version } => {
+            ZnodeChange::SetData { data, version, .. } => {
                 if let Some(Some(node)) = self.0.get_mut(path) {
                     let stat = StatPersisted { mzxid: zxid, mtime: time, version, ..node.stat };
                     *node = Node::new(path, data, stat);
                 }
             }
-            Write::SetAcl { version } => self.change_stat(path, |stat| stat.aversion = version),
+            ZnodeChange::SetAcl { version, .. } => {
+                self.change_stat(path, |stat| stat.aversion = version)
+            }
         }
     }
 
@@ -100,54 +103,9 @@ impl PartialTree {
     }
 }
 
-/// What a transaction does to one znode.
-#[derive(Clone, Copy)]
-enum Write<'a> {
-    Create { data: Option<&'a [u8]>, owner: i64, parent_cversion: i32 },
-    Delete,
-    SetData { data: Option<&'a [u8]>, version: i32 },
-    SetAcl { version: i32 },
-}
-
-fn visit_writes(header: &TxnHeader, txn: &Txn<'_>, visit: &mut dyn FnMut(&str, Write<'_>)) {
-    let create = |data, owner, parent_cversion| Write::Create { data, owner, parent_cversion };
-    match txn {
-        Txn::Create(txn) | Txn::Create2(txn) => {
-            let owner = if txn.ephemeral { header.client_id } else { 0 };
-            visit(key(&txn.path), create(txn.data, owner, txn.parent_c_version));
-        }
-        Txn::CreateTtl(txn) => {
-            let owner = ttl_owner(txn.ttl).unwrap_or_default();
-            visit(key(&txn.path), create(txn.data, owner, txn.parent_c_version));
-        }
-        Txn::CreateContainer(txn) => {
-            visit(key(&txn.path), create(txn.data, CONTAINER_OWNER, txn.parent_c_version));
-        }
-        Txn::Delete(txn) | Txn::DeleteContainer(txn) => visit(key(&txn.path), Write::Delete),
-        Txn::SetData(txn) | Txn::Reconfig(txn) => {
-            visit(key(&txn.path), Write::SetData { data: txn.data, version: txn.version });
-        }
-        Txn::SetAcl(txn) => visit(key(&txn.path), Write::SetAcl { version: txn.version }),
-        Txn::CloseSession(Some(txn)) => {
-            for path in txn.paths2_delete.iter().flatten() {
-                visit(key(path), Write::Delete);
-            }
-        }
-        Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => {}
-        Txn::Multi(parts) => {
-            for part in parts {
-                visit_writes(header, part, visit);
-            }
-        }
-        // An old `closeSession` does not list the ephemeral znodes that it deletes, so they are
-        // missed here. If there were any, the digest does not match, and a trial restore decides.
-        Txn::CloseSession(None) | Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
-    }
-}
-
 /// Returns a path as the key of a [`PartialTree`], in which the root's path is empty.
-fn key<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
-    path.as_deref().filter(|path| *path != "/").unwrap_or_default()
+fn key(path: &str) -> &str {
+    if path == "/" { "" } else { path }
 }
 
 fn parent_of(path: &str) -> &str {
@@ -165,6 +123,7 @@ mod tests {
     };
     use oxkeeper_proto::txn::LoggedTxn;
     use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
+    use std::borrow::Cow;
 
     /// Returns a write that is valid in this tree.
     fn random_txn(tree: &Tree, random: &mut Rng) -> Txn<'static> {

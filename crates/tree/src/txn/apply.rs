@@ -19,8 +19,9 @@ use crate::txn::change::{Change, ChangeSink, NoopSink};
 use crate::txn::plan::ChildKey;
 use crate::znode::contents::{ModifiedStat, NewContent};
 use crate::znode::digest::NodeDigest;
-use crate::znode::owners::{self, OwnerKind};
+use crate::znode::owners::OwnerKind;
 use crate::znode::slots::ExtraFields;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, ttl_owner};
 use oxkeeper_proto::records::{Acl, Stat, StatPersisted};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};
@@ -345,7 +346,7 @@ impl Tree {
                 }
                 result.map(Some)
             }
-            Txn::CreateTtl(t) => match owners::ttl_owner(t.ttl) {
+            Txn::CreateTtl(t) => match ttl_owner(t.ttl) {
                 Some(owner) => {
                     let new = Create {
                         path: text(&t.path),
@@ -365,7 +366,7 @@ impl Tree {
                     data: t.data,
                     acl: t.acl.as_deref(),
                     parent_cversion: t.parent_c_version,
-                    owner: owners::CONTAINER,
+                    owner: CONTAINER_OWNER,
                 };
                 self.create(&new, stamp, sink).map(Some)
             }

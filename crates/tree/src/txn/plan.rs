@@ -13,8 +13,9 @@ use crate::tree::parent_cache;
 use crate::txn::apply::{DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
 use crate::txn::change::ChangeSink;
 use crate::znode::digest::NodeDigest;
-use crate::znode::owners::{CONTAINER, OwnerKind, ttl_owner};
+use crate::znode::owners::OwnerKind;
 use crate::znode::slots::NONE;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, ttl_owner};
 use oxkeeper_proto::records::{Stat, TxnDigest, TxnHeader};
 use oxkeeper_proto::txn::{Creation, DIGEST_LENGTH, Effect, OpSummaries, OpSummary};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
@@ -234,7 +235,7 @@ impl Tree {
                 let Creation { acl, ephemeral, parent_c_version, ttl } =
                     part.creation().map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
                 let owner = match part.op {
-                    OpCode::CREATE_CONTAINER => CONTAINER,
+                    OpCode::CREATE_CONTAINER => CONTAINER_OWNER,
                     OpCode::CREATE_TTL => ttl_owner(ttl).ok_or(ErrorCode::BAD_ARGUMENTS)?,
                     _ if ephemeral => session,
                     _ => 0,

@@ -521,22 +521,7 @@ fn sort_key(name: &[u8], at: u32, bits: u8) -> u64 {
 
 /// Computes `String.hashCode`, mixed as in `HashMap`. The lowest bits are the bucket.
 fn java_hash(name: &[u8]) -> u32 {
-    let hash = if name.is_ascii() {
-        // Java computes `hash * 31 + byte` for each byte. This does four such steps at once.
-        let (fours, rest) = name.as_chunks::<4>();
-        let by_four = |hash: u32, four: &[u8; 4]| {
-            let [a, b, c, d] = four.map(u32::from);
-            hash.wrapping_mul(31 * 31 * 31 * 31)
-                .wrapping_add(a * (31 * 31 * 31) + b * (31 * 31) + c * 31 + d)
-        };
-        rest.iter().fold(fours.iter().fold(0, by_four), |hash: u32, byte| {
-            hash.wrapping_mul(31).wrapping_add(u32::from(*byte))
-        })
-    } else {
-        let name = std::str::from_utf8(name).expect("names are UTF-8");
-        name.encode_utf16()
-            .fold(0, |hash: u32, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)))
-    };
+    let hash = java_string::hash_utf8(name);
     hash ^ hash >> 16
 }
 

@@ -7,6 +7,7 @@
 use crate::options::TreeOptions;
 use crate::tables::id_set::IdSet;
 use oxkeeper_proto::SessionId;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
 use std::collections::BTreeMap;
 
 /// The meaning of `ephemeralOwner`.
@@ -23,37 +24,25 @@ pub enum OwnerKind {
     Ephemeral(SessionId),
 }
 
-/// `ephemeralOwner` of a container.
-pub const CONTAINER: i64 = i64::MIN;
-/// The top byte of an `ephemeralOwner` with an extended type, of which TTL is the only one.
-const EXTENDED: i64 = 0xff << 56;
-/// The bits of an `ephemeralOwner` that hold the time to live in milliseconds.
-const TTL_MASK: i64 = (1 << 40) - 1;
-
-/// Returns the `ephemeralOwner` for a time to live, or `None` if that is out of range.
-pub fn ttl_owner(ttl_ms: i64) -> Option<i64> {
-    (1..=TTL_MASK).contains(&ttl_ms).then_some(EXTENDED | ttl_ms)
-}
-
 impl OwnerKind {
     /// Interprets an `ephemeralOwner`.
     pub fn of(raw: i64, options: TreeOptions) -> OwnerKind {
         if options.extended_types {
             // ZooKeeper 3.5.3 marked a TTL node with the sign bit alone.
-            if options.emulate_353_ttl && raw < 0 && raw != CONTAINER {
+            if options.emulate_353_ttl && raw < 0 && raw != CONTAINER_OWNER {
                 return OwnerKind::Ttl(raw & TTL_MASK);
             }
             // All bits above the time to live are compared, not only the top byte, because a
             // session id can begin with 0xff too. Since 2022, all session ids of ZooKeeper 3.4.5 do
             // (ZOOKEEPER-1622).
-            if raw & !TTL_MASK == EXTENDED {
+            if raw & !TTL_MASK == TTL_FLAG {
                 return OwnerKind::Ttl(raw & TTL_MASK);
             }
         }
 
         match raw {
             0 => OwnerKind::Void,
-            CONTAINER => OwnerKind::Container,
+            CONTAINER_OWNER => OwnerKind::Container,
             session => OwnerKind::Ephemeral(SessionId(session)),
         }
     }

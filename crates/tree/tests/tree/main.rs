@@ -4,3 +4,4 @@ mod charset;
 mod model;
 mod rules;
 mod watches;
+mod znode_changes;
