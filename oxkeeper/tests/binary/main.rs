@@ -1,6 +1,7 @@
 //! Tests that run the `oxkeeper` binary.
 
 mod admin_authorization;
+mod admin_responses;
 mod certs;
 mod command_line;
 mod data_copies;

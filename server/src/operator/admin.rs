@@ -3,13 +3,14 @@
 //!
 //! It listens before the database is loaded and until shutdown completes, so that probes get a
 //! response throughout. [`AdminServer::attach`] connects it to the running server.
-//! [`authorization`] authorises requests.
+//! [`endpoint`] lists what each request needs, and [`authorization`] checks it.
 
 mod authorization;
 mod beans;
 mod commands;
 mod console;
 mod download;
+mod endpoint;
 mod login_proxy;
 mod operations;
 mod probes;
@@ -21,15 +22,19 @@ use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
+use crate::operator::client_admin::ClientAdmin;
 use crate::operator::client_admin::throttle::Throttle;
-use crate::operator::client_admin::{self, ClientAdmin, EndAction};
 use crate::operator::https;
 use crate::operator::ports::{ADMIN, Sockets};
+use crate::operator::refusal::Refusal;
 use crate::operator::views::Views;
 use crate::system::locks::unpoisoned;
-use authorization::{Action, Refusal};
+use authorization::{Denial, authorize};
+use endpoint::Endpoint;
 use log::info;
-use operations::{MAX_LEVEL_CHANGES, OPERATION_INTERVAL, execute_end_action};
+use operations::{
+    Call, MAX_LEVEL_CHANGES, MOVE_LEADER, OPERATION_INTERVAL, SET_LOG_LEVEL, execute_end_action,
+};
 use oxkeeper_admin_api::commands::TraceMask;
 use oxkeeper_admin_api::routes::{Route, TraceMaskQuery};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
@@ -210,64 +215,39 @@ impl AdminServer {
 
     /// Answers one of ZooKeeper's commands, under `admin.commandURL`.
     fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
-        let refuse = |status, error: &str| json(status, responses::failure(name, error));
         let Some(command) = AdminCommand::find(name) else {
-            return refuse(200, &format!("Unknown command: {name}"));
+            return refuse_command(name, &Refusal::new(200, format!("Unknown command: {name}")));
         };
 
         let attached = self.attached();
-        let serving = attached
-            .as_ref()
-            .filter(|attached| !attached.services.is_stopping() && attached.views.is_serving());
-        if serving.is_none() && (command.requires_serving() || command == AdminCommand::Monitor) {
+        let is_serving = attached.as_ref().is_some_and(|attached| {
+            !attached.services.is_stopping() && attached.views.is_serving()
+        });
+        if !is_serving && (command.requires_serving() || command == AdminCommand::Monitor) {
             // ZooKeeper reports this error with status 200. Its `monitor` command instead throws a
             // NullPointerException when there is no server, which results in status 500.
-            return refuse(if command.requires_serving() { 200 } else { 500 }, NOT_SERVING);
+            let status = if command.requires_serving() { 200 } else { 500 };
+            return refuse_command(name, &Refusal::new(status, NOT_SERVING));
         }
 
-        // `shed_connections` needs authorisation too, but its handler checks the caller, so that a
-        // refusal is written to the audit log.
-        if matches!(command, AdminCommand::Snapshot | AdminCommand::Restore)
-            && let Some(attached) = serving
-            && let Err((status, error)) = authorization::authorize_command(attached, request)
-        {
-            return refuse(status, error);
-        }
-        if command.requires_post() != (request.method == "POST") {
-            // ZooKeeper throws a NullPointerException for the wrong method.
-            let allowed_methods = if command.requires_post() { "POST" } else { "GET, HEAD" };
-            return refuse(405, &format!("{name} requires method {allowed_methods}"))
-                .with_header("Allow", allowed_methods);
-        }
-
-        let action = match (command.requires_auth(), command.has_side_effects()) {
-            (true, _) => Action::Guarded,
-            (false, true) => Action::Change,
-            (false, false) => Action::Report,
-        };
-        if let Err((status, error)) =
-            authorization::reject_cross_site(&self.config, &self.host, request, action)
-        {
-            return refuse(status, error);
-        }
-        if action == Action::Change
-            && let Err((status, error)) =
-                authorization::authorize_if_required(&self.config, attached.as_deref(), request)
-        {
-            return refuse(status, error);
-        }
-
-        match (command, serving) {
-            (AdminCommand::Snapshot, Some(attached)) => self.snapshot(attached, request),
-            (AdminCommand::Restore, Some(_)) => match attached {
-                Some(attached) => self.restore(attached, body),
-                None => refuse(200, NOT_SERVING),
-            },
-            (AdminCommand::ShedConnections, Some(attached)) => {
-                shedding::handle(&self.config, attached, request, body)
+        let endpoint = Endpoint::Command(command);
+        match (authorize(self, attached.as_deref(), endpoint, request), command, attached) {
+            (Err(Denial::Caller(refusal, ids)), AdminCommand::ShedConnections, Some(attached)) => {
+                shedding::respond(&Call { attached: &attached, request, ids: &ids }, Err(refusal))
             }
-            (AdminCommand::SetTraceMask, _) => set_trace_mask(attached.as_deref(), request),
-            _ => self.render(command, attached.as_deref()),
+            (Err(Denial::Caller(refusal, _) | Denial::Request(refusal)), ..) => {
+                with_allow_header(refuse_command(name, &refusal), endpoint)
+            }
+            (Ok(_), AdminCommand::Snapshot, Some(attached)) => self.snapshot(&attached, request),
+            (Ok(_), AdminCommand::Restore, Some(attached)) => self.restore(attached, body),
+            (Ok(ids), AdminCommand::ShedConnections, Some(attached)) => {
+                let call = Call { attached: &attached, request, ids: &ids };
+                shedding::respond(&call, shedding::run(&self.config, &call, body))
+            }
+            (Ok(_), AdminCommand::SetTraceMask, attached) => {
+                set_trace_mask(attached.as_deref(), request)
+            }
+            (Ok(_), _, attached) => self.render(command, attached.as_deref()),
         }
     }
 
@@ -286,45 +266,74 @@ impl AdminServer {
 
     /// Answers the routes that ZooKeeper does not have.
     fn route(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
-        let path = request.path.as_str();
-        let route = Route::find(path);
-        if path.starts_with("/api/")
-            && route != Some(Route::Health)
-            && let Err((status, error)) =
-                authorization::reject_cross_site(&self.config, &self.host, request, Action::Guarded)
-        {
-            return refuse(status, error);
-        }
-
+        let route = Route::find(&request.path);
         let attached = self.attached();
-        match route {
-            Some(Route::Livez) => liveness(attached.as_deref()),
-            Some(Route::Readyz) => readiness(attached.as_deref(), request),
-            Some(Route::Quorumz) => quorum(attached.as_deref(), request),
-            Some(Route::Health) => json(200, health_of(attached.as_deref(), request).to_json()),
-            Some(Route::Metrics) => metrics(attached.as_deref(), request),
-            Some(Route::Beans) => {
+        let attached = attached.as_deref();
+        let ids = match authorize(self, attached, Endpoint::Route(route), request) {
+            Ok(ids) => ids,
+            Err(denial) => return deny_route(route, attached, request, denial),
+        };
+
+        let has_console = self.config.console_enabled;
+        let call = attached.map(|attached| Call { attached, request, ids: &ids });
+        match (route, call) {
+            (Some(Route::Livez), _) => liveness(attached),
+            (Some(Route::Readyz), _) => readiness(attached, request),
+            (Some(Route::Quorumz), _) => quorum(attached, request),
+            (Some(Route::Health), _) => json(200, health_of(attached, request).to_json()),
+            (Some(Route::Metrics), _) => metrics(attached, request),
+            (Some(Route::Beans), Some(call)) => {
                 let _response_guard = unpoisoned(self.response_lock.lock());
-                beans::handle(attached.as_deref(), request)
+                beans::respond(Ok(call.attached))
             }
-            Some(Route::LogLevel) => self.log_level(attached.as_deref(), request),
-            Some(Route::MoveLeader) => self.move_leader(attached.as_deref(), request),
-            Some(Route::Disconnect) => {
-                execute_end_action(attached.as_deref(), request, EndAction::Disconnect)
+            (Some(Route::LogLevel), Some(call)) => self.log_level(&call),
+            (Some(Route::MoveLeader), Some(call)) => self.move_leader(&call),
+            (Some(route @ (Route::Disconnect | Route::EndSession)), Some(call)) => {
+                execute_end_action(&call, Ok(()), route)
             }
-            Some(Route::EndSession) => {
-                execute_end_action(attached.as_deref(), request, EndAction::End)
+            (_, Some(call)) if has_console && request.path.starts_with("/api/") => {
+                console::handle(&self.config, &self.response_lock, &call, body)
             }
-            _ if self.config.console_enabled => console::handle(
-                &self.page,
-                &self.config,
-                attached.as_deref(),
-                &self.response_lock,
-                request,
-                body,
-            ),
+            _ if has_console => console::serve_file(&self.page, request),
             _ => Response::error_page(404, "Not found."),
         }
+    }
+}
+
+/// Answers a rejected request to one of our routes. An attempted operation is audited.
+fn deny_route(
+    route: Option<Route>,
+    attached: Option<&AttachedServer>,
+    request: &Request,
+    denial: Denial,
+) -> Response {
+    let (refusal, ids) = match denial {
+        Denial::Request(Refusal { status, text }) => {
+            return with_allow_header(refuse(status, &text), Endpoint::Route(route));
+        }
+        Denial::Caller(refusal, ids) => (refusal, ids),
+    };
+
+    let call = attached.map(|attached| Call { attached, request, ids: &ids });
+    match (route, call) {
+        (Some(Route::Beans), _) => beans::respond(Err(refusal)),
+        (Some(Route::LogLevel), Some(call)) if request.method == "POST" => {
+            answer(call.audit::<()>(SET_LOG_LEVEL, Err(refusal)))
+        }
+        (Some(Route::MoveLeader), Some(call)) => {
+            answer(call.audit::<()>(MOVE_LEADER, Err(refusal)))
+        }
+        (Some(route @ (Route::Disconnect | Route::EndSession)), Some(call)) => {
+            execute_end_action(&call, Err(refusal), route)
+        }
+        _ => refuse(refusal.status, &refusal.text),
+    }
+}
+
+fn with_allow_header(response: Response, endpoint: Endpoint) -> Response {
+    match response.status {
+        405 => response.with_header("Allow", endpoint.allowed_methods()),
+        _ => response,
     }
 }
 
@@ -396,34 +405,38 @@ fn metrics(attached: Option<&AttachedServer>, request: &Request) -> Response {
 fn answer(outcome: Result<impl Serialize, Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, pretty(&response)),
-        Err((status, error)) => refuse(status, error),
+        Err(Refusal { status, text }) => refuse(status, &text),
     }
 }
 
+/// Responds with the error of one of ZooKeeper's commands.
+fn refuse_command(name: &str, refusal: &Refusal) -> Response {
+    json(refusal.status, responses::failure(name, &refusal.text))
+}
+
+/// Responds with the error of one of our routes.
 fn refuse(status: u16, error: &str) -> Response {
     json(status, pretty(&ErrorResponse::new(error)))
 }
 
 /// Responds with JSON on a single line. The routes that share their responses with `oxkeeper cli`
 /// use this format.
-fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response {
+fn one_line(outcome: Result<impl Serialize, Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, to_line(&response) + "\n"),
-        Err(client_admin::Refusal(status, error)) => {
-            json(status, to_line(&ErrorResponse::new(error)) + "\n")
-        }
+        Err(Refusal { status, text }) => json(status, to_line(&ErrorResponse::new(text)) + "\n"),
     }
 }
 
 fn set_trace_mask(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let name = AdminCommand::SetTraceMask.name();
-    let refuse = |error: String| json(200, responses::command_failure(name, &error));
+    let fail = |error: String| json(200, responses::command_failure(name, &error));
 
     let Some(text) = request.parameters::<TraceMaskQuery>().trace_mask else {
-        return refuse("setTraceMask requires long traceMask argument".to_owned());
+        return fail("setTraceMask requires long traceMask argument".to_owned());
     };
     let Ok(mask) = text.parse::<i64>() else {
-        return refuse(format!("setTraceMask requires long traceMask argument, got {text}"));
+        return fail(format!("setTraceMask requires long traceMask argument, got {text}"));
     };
 
     if let Some(attached) = attached {

@@ -31,6 +31,7 @@ pub(crate) use who::child_path;
 
 use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::refusal::Refusal;
 use crate::operator::views::Views;
 use crate::peers::election::rpc::{PeerRpc, RpcError};
 use crate::peers::peer_thread::PeerSockets;
@@ -46,16 +47,6 @@ use throttle::Throttle;
 
 /// Queue capacity for CLI requests, and for queries from other servers.
 const MAX_WAITING: usize = 16;
-
-/// A failed request: an HTTP status, and a message with the cause and remedy.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refusal(pub u16, pub String);
-
-impl Refusal {
-    fn new(status: u16, text: impl Into<String>) -> Self {
-        Self(status, text.into())
-    }
-}
 
 /// What the AdminServer and the threads of this module share.
 pub(crate) struct ClientAdmin {
@@ -201,7 +192,7 @@ fn session_of(text: &str) -> Option<SessionId> {
 fn parse_session(text: &str) -> Result<SessionId, Refusal> {
     session_of(text).ok_or_else(|| {
         let text = truncate(text, 40);
-        Refusal(
+        Refusal::new(
             400,
             format!("Invalid session id {text:?}: expected a value such as 0x100000a2b3c0001."),
         )

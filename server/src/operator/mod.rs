@@ -14,5 +14,6 @@ pub(crate) mod membership;
 pub(crate) mod metrics_server;
 pub(crate) mod peer_checks;
 pub(crate) mod ports;
+mod refusal;
 mod slices;
 mod views;

@@ -1,34 +1,133 @@
-//! Authentication and authorisation for the AdminServer.
+//! Authentication and authorisation for the AdminServer. Every command and route passes
+//! [`authorize`] before its handler runs.
 //!
 //! Routes under `/api/` admit only callers whom a client port would admit ([`caller_identities`]),
 //! so HTTP cannot bypass client authentication. ZooKeeper's commands keep ZooKeeper's rules.
 //! [`reject_cross_site`] protects both against cross-site request forgery and DNS rebinding.
 
-use super::AttachedServer;
+use super::endpoint::{Access, Action, Endpoint};
+use super::{AdminServer, AttachedServer};
 use crate::operator::https;
 use crate::operator::limits::can_read_path;
+use crate::operator::refusal::Refusal;
 use crate::tls::{self, ClientAuth, Family};
 use log::warn;
 use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
 use oxkeeper_config::AdminConfig;
+use oxkeeper_monitor::admin::commands::NOT_SERVING;
 use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::perms;
 use std::net::{IpAddr, SocketAddr};
 
-/// The HTTP status and the text of a refusal.
-pub(super) type Refusal = (u16, &'static str);
-
 const ALL_PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-const AUTH_MISSING: Refusal = (401, "Auth info is missing for the command");
-const AUTH_FAILED: Refusal = (401, "Not authenticated");
-const NOT_PERMITTED: Refusal = (403, "Not authorized");
-const CROSS_SITE: Refusal = (
-    403,
-    "Cross-site request rejected. Use curl, or a link on this server's own pages. A proxy must \
-     pass the browser's host and port in Host or X-Forwarded-Host",
-);
+const AUTH_MISSING: &str = "Auth info is missing for the command";
+const AUTH_FAILED: &str = "Not authenticated";
+const CROSS_SITE: &str = "Cross-site request rejected. Use curl, or a link on this server's own \
+                          pages. A proxy must pass the browser's host and port in Host or \
+                          X-Forwarded-Host";
+
+/// Why [`authorize`] has rejected a request.
+pub(super) enum Denial {
+    /// Its method or its origin is wrong.
+    Request(Refusal),
+    /// Its caller is not admitted. The identities that it has proven are for the audit log.
+    Caller(Refusal, Vec<Identity>),
+}
+
+/// Checks a request against what its endpoint demands. Returns the caller's identities, as far as
+/// the endpoint needs them. `attached` is `None` while no server is running.
+///
+/// # Errors
+/// The request must not reach its handler.
+pub(super) fn authorize(
+    server: &AdminServer,
+    attached: Option<&AttachedServer>,
+    endpoint: Endpoint,
+    request: &Request,
+) -> Result<Vec<Identity>, Denial> {
+    let config = &server.config;
+    let access = endpoint.access(config, request);
+    let check_caller = || {
+        let mut ids = Vec::new();
+        match check_access(config, attached, access, request, &mut ids) {
+            Ok(()) => Ok(ids),
+            Err(refusal) => Err(Denial::Caller(refusal, ids)),
+        }
+    };
+    let check_method = || match endpoint.method_error(request) {
+        Some(error) => Err(Denial::Request(Refusal::new(405, error))),
+        None => Ok(()),
+    };
+    let check_origin = || match endpoint.action(request) {
+        Some(action) => {
+            reject_cross_site(config, &server.host, request, action).map_err(Denial::Request)
+        }
+        None => Ok(()),
+    };
+
+    // The order decides the status of a request with several faults.
+    match endpoint {
+        // ZooKeeper checks these credentials before the method.
+        Endpoint::Command(_) if access == Access::Snapshot => {
+            let ids = check_caller()?;
+            check_method()?;
+            check_origin()?;
+            Ok(ids)
+        }
+        Endpoint::Command(_) => {
+            check_method()?;
+            check_origin()?;
+            check_caller()
+        }
+        Endpoint::Route(_) => {
+            check_origin()?;
+            check_method()?;
+            check_caller()
+        }
+    }
+}
+
+/// Checks the caller. `ids` receives its identities, even after a refusal.
+fn check_access(
+    config: &AdminConfig,
+    attached: Option<&AttachedServer>,
+    access: Access,
+    request: &Request,
+    ids: &mut Vec<Identity>,
+) -> Result<(), Refusal> {
+    let server = || attached.ok_or_else(|| Refusal::new(503, NOT_SERVING));
+    let running_server = || {
+        attached
+            .filter(|attached| !attached.services.is_stopping())
+            .ok_or_else(|| Refusal::new(503, "The server is starting or stopping."))
+    };
+    let check_change = || match config.requires_auth {
+        true => check_operator(server()?, request, &mut Vec::new(), &ALL_PERMISSIONS),
+        false => Ok(()),
+    };
+
+    match access {
+        Access::Anybody => {}
+        Access::Change => check_change()?,
+        Access::Client => *ids = caller_identities(server()?, request)?,
+        Access::Console => *ids = caller_identities(running_server()?, request)?,
+        Access::ConsoleEdit => {
+            *ids = caller_identities(running_server()?, request)?;
+            check_change()?;
+        }
+        Access::Bridge => {
+            let mut without_certificate = request.clone();
+            without_certificate.certificate = None;
+            *ids = caller_identities(running_server()?, &without_certificate)?;
+        }
+        Access::Snapshot => check_snapshot_user(server()?, request)?,
+        Access::Operator => check_operator(server()?, request, ids, &ALL_PERMISSIONS)?,
+        Access::SessionAdmin => check_operator(server()?, request, ids, &[perms::ADMIN])?,
+    }
+    Ok(())
+}
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
 fn authenticate(
@@ -79,7 +178,7 @@ fn proven_identities(
 ///
 /// # Errors
 /// Authentication fails, or no client port would serve this caller.
-pub(super) fn caller_identities(
+fn caller_identities(
     attached: &AttachedServer,
     request: &Request,
 ) -> Result<Vec<Identity>, Refusal> {
@@ -104,10 +203,13 @@ pub(super) fn caller_identities(
     let by_plain_port = services.client_address().is_some_and(is_reachable);
     let by_secure_port = services.secure_port.address().is_some_and(is_reachable);
     if !by_plain_port && !by_secure_port {
-        return Err((403, "Access denied: no client port is reachable from your address."));
+        return Err(Refusal::new(
+            403,
+            "Access denied: no client port is reachable from your address.",
+        ));
     }
     if !by_plain_port && needs_certificate && certificate_ids.is_none() {
-        return Err((
+        return Err(Refusal::new(
             403,
             "A client certificate is required. The AdminServer requests it only with \
              admin.needClientAuth=true.",
@@ -117,7 +219,8 @@ pub(super) fn caller_identities(
     let authorization = request.header("authorization");
     let header_ids = authorization
         .map(|authorization| {
-            authenticate(attached, request, authorization).ok_or((401, "Authentication failed."))
+            authenticate(attached, request, authorization)
+                .ok_or_else(|| Refusal::new(401, "Authentication failed."))
         })
         .transpose()?;
     let mut ids = vec![Identity::ip(peer)];
@@ -128,80 +231,61 @@ pub(super) fn caller_identities(
     match &services.schemes {
         schemes if schemes.admits(&ids) => Ok(ids),
         schemes if schemes.enforces("digest") => {
-            Err((401, "Authentication is required on this server."))
+            Err(Refusal::new(401, "Authentication is required on this server."))
         }
-        _ => Err((
+        _ => Err(Refusal::new(
             403,
             "This server requires SASL or certificate authentication. Use `oxkeeper cli`.",
         )),
     }
 }
 
+/// Returns the caller's identities if a client port would serve it. The probes answer everybody,
+/// but hide details from other callers.
+pub(super) fn client_identities(
+    attached: &AttachedServer,
+    request: &Request,
+) -> Option<Vec<Identity>> {
+    caller_identities(attached, request).ok()
+}
+
 /// Checks the user of `snapshot` or `restore`, who needs all permissions on `/`.
 ///
 /// # Errors
 /// ZooKeeper's status and text for missing or wrong credentials, or a missing permission.
-pub(super) fn authorize_command(
-    attached: &AttachedServer,
-    request: &Request,
-) -> Result<(), Refusal> {
-    let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
+fn check_snapshot_user(attached: &AttachedServer, request: &Request) -> Result<(), Refusal> {
+    let authorization =
+        request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
     // ZooKeeper accepts no space in the credentials.
     let ids = authenticate(attached, request, authorization)
         .filter(|_| authorization.matches(' ').count() < 2)
-        .ok_or(AUTH_FAILED)?;
+        .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
     let admin = attached.services.config.operator.admin.as_ref();
     let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth);
     check_root_permissions(attached, &ids, &ALL_PERMISSIONS, requires_identity)
 }
 
-/// Authorises a leadership transfer or a log level change. `ids` receives the authenticated
-/// identities even after a refusal, for the audit log.
+/// Checks the user of an operation that needs these permissions on `/`. `ids` receives the
+/// authenticated identities even after a refusal, for the audit log.
 ///
 /// # Errors
 /// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
 /// would serve.
-pub(super) fn authorize_operator(
-    attached: &AttachedServer,
-    request: &Request,
-    ids: &mut Vec<Identity>,
-) -> Result<(), Refusal> {
-    authorize_with_permissions(attached, request, ids, &ALL_PERMISSIONS)
-}
-
-/// Works like [`authorize_operator`] for an operation that needs these permissions on `/`.
-///
-/// # Errors
-/// As [`authorize_operator`].
-pub(super) fn authorize_with_permissions(
+fn check_operator(
     attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
     permissions: &[i32],
 ) -> Result<(), Refusal> {
-    let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
-    *ids = authenticate(attached, request, authorization).ok_or(AUTH_FAILED)?;
+    let authorization =
+        request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
+    *ids = authenticate(attached, request, authorization)
+        .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
     if !ids.contains(&Identity::super_user()) {
         caller_identities(attached, request)?;
     }
     check_root_permissions(attached, ids, permissions, is_only_address(ids))
-}
-
-/// Authorises a change that needs permissions on `/` only under `oxkeeper.admin.requireAuth`.
-///
-/// # Errors
-/// As [`authorize_operator`], if that option is set.
-pub(super) fn authorize_if_required(
-    config: &AdminConfig,
-    attached: Option<&AttachedServer>,
-    request: &Request,
-) -> Result<(), Refusal> {
-    if !config.requires_auth {
-        return Ok(());
-    }
-    let attached = attached.ok_or((503, super::NOT_SERVING))?;
-    authorize_operator(attached, request, &mut Vec::new())
 }
 
 /// Returns whether authentication proves nothing but the address, which every caller has.
@@ -224,7 +308,7 @@ fn check_root_permissions(
 
     let tree = attached.dispatcher.tree();
     let schemes = &attached.services.schemes;
-    let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
+    let root = tree.get("/").ok_or_else(|| Refusal::new(500, "Error occurred during auth"))?;
     let has = |perm| {
         if requires_identity {
             schemes.grants_explicitly(root.acl(), perm, ids)
@@ -232,7 +316,11 @@ fn check_root_permissions(
             schemes.permits(root.acl(), perm, ids)
         }
     };
-    if permissions.iter().copied().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
+    if permissions.iter().copied().all(has) {
+        Ok(())
+    } else {
+        Err(Refusal::new(403, "Not authorized"))
+    }
 }
 
 /// Returns whether the caller [can read](can_read_path) a path. Lists leave out other paths.
@@ -246,18 +334,6 @@ pub(super) fn may_see_existing(attached: &AttachedServer, ids: &[Identity], path
     tree.get(path).is_some() && can_read_path(&attached.services, &tree, ids, path)
 }
 
-/// What a request would do.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
-    /// One of ZooKeeper's commands that changes nothing.
-    Report,
-    /// A route of our own, or a command that needs `Authorization`. A browser lets no other site
-    /// send credentials of our schemes or read the answer.
-    Guarded,
-    /// A command that changes something with a mere GET.
-    Change,
-}
-
 /// Refuses requests that a page of another site may have caused.
 ///
 /// Browsers send `Sec-Fetch-Site` only to https and localhost, and a page can suppress `Origin` and
@@ -266,7 +342,7 @@ pub(super) enum Action {
 ///
 /// # Errors
 /// The request may come from such a page.
-pub(super) fn reject_cross_site(
+fn reject_cross_site(
     config: &AdminConfig,
     own_host: &str,
     request: &Request,
@@ -282,7 +358,10 @@ pub(super) fn reject_cross_site(
     let is_other_host = knows_own_names
         && request.header("host").is_some_and(|host| !is_own_host(config, own_host, host));
     if is_other_host && (is_browser || request.path.starts_with("/api/")) {
-        return Err((403, "Host header not allowed: add the name to oxkeeper.admin.hostNames"));
+        return Err(Refusal::new(
+            403,
+            "Host header not allowed: add the name to oxkeeper.admin.hostNames",
+        ));
     }
 
     let source = request.header("origin").or_else(|| request.header("referer"));
@@ -298,7 +377,7 @@ pub(super) fn reject_cross_site(
         }
         (None, None) => is_browser && action == Action::Change,
     };
-    if is_foreign { Err(CROSS_SITE) } else { Ok(()) }
+    if is_foreign { Err(Refusal::new(403, CROSS_SITE)) } else { Ok(()) }
 }
 
 /// Returns whether a `Host` header is safe from DNS rebinding.

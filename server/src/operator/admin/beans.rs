@@ -6,11 +6,11 @@
 //! are no per-connection beans.
 
 use super::AttachedServer;
-use super::authorization;
+use crate::operator::refusal::Refusal;
 use oxkeeper_config::value::Value as OptionValue;
 use oxkeeper_config::{EnsembleConfig, ServerConfig, table};
 use oxkeeper_java_text::{JavaDate, Zone};
-use oxkeeper_monitor::admin::http::{Request, Response};
+use oxkeeper_monitor::admin::http::Response;
 use oxkeeper_monitor::four_letter::{Mode, ServerView, ViewParts};
 use oxkeeper_monitor::metrics::{LifetimeCounter, Value, report};
 use oxkeeper_zab::{Config, HostPort, Member, MemberAddress, MemberRole, Sid};
@@ -61,21 +61,13 @@ const OPTIONS: &[(&str, &str, &str)] = &[
 /// ZooKeeper's number for its only remaining `electionAlg`.
 const FAST_LEADER_ELECTION: i32 = 3;
 
-/// Answers the JMX bridge, which forwards its caller's credentials.
-pub(super) fn handle(attached: Option<&AttachedServer>, request: &Request) -> Response {
-    let text = |status, text: &str| Response::text(status, "text/plain;charset=utf-8", text);
-    let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
-        return text(503, "The server is starting or stopping.");
+/// Answers the JMX bridge, which forwards its caller's credentials, and reads errors as plain text.
+pub(super) fn respond(attached: Result<&AttachedServer, Refusal>) -> Response {
+    let (status, text) = match attached {
+        Ok(attached) => (200, lines(attached)),
+        Err(Refusal { status, text }) => (status, text),
     };
-
-    // Ignore the client certificate: it is the bridge's, and would authorise anyone who can reach
-    // the bridge.
-    let mut without_certificate = request.clone();
-    without_certificate.certificate = None;
-    match authorization::caller_identities(attached, &without_certificate) {
-        Ok(_) => text(200, &lines(attached)),
-        Err((status, error)) => text(status, error),
-    }
+    Response::text(status, "text/plain;charset=utf-8", text)
 }
 
 fn lines(attached: &AttachedServer) -> String {

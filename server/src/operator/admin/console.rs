@@ -26,7 +26,8 @@ pub(super) use barrier::BarrierCache;
 pub(super) use largest::LargestNodes;
 pub(super) use timeline::RecordedTimeline;
 
-use crate::operator::admin::{AttachedServer, answer, authorization, one_line, refuse};
+use crate::operator::admin::operations::Call;
+use crate::operator::admin::{answer, one_line, refuse};
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::routes::{HistoryQuery, Route, SessionQuery, WhoQuery};
 use oxkeeper_config::AdminConfig;
@@ -36,43 +37,30 @@ use oxkeeper_monitor::clients::Selection;
 use oxkeeper_proto::SessionId;
 use std::sync::Mutex;
 
-/// Handles a console request. `response_lock` ensures that only one large response is built at a
-/// time.
+/// Serves one of the console's files.
+pub(super) fn serve_file(page: &Page, request: &Request) -> Response {
+    match page.response(&request.path) {
+        Some(_) if request.method == "POST" => {
+            Response::empty(405).with_header("Allow", "GET, HEAD")
+        }
+        Some(file) => file,
+        None => Response::error_page(404, "Not found."),
+    }
+}
+
+/// Handles a request under `/api/`. `response_lock` ensures that only one large response is built
+/// at a time.
 pub(super) fn handle(
-    page: &Page,
     config: &AdminConfig,
-    attached: Option<&AttachedServer>,
     response_lock: &Mutex<()>,
-    request: &Request,
+    call: &Call<'_>,
     body: &mut Body<'_, '_>,
 ) -> Response {
-    let route = Route::find(&request.path);
-    if let Some(file) = page.response(&request.path) {
-        return if request.method == "POST" {
-            Response::empty(405).with_header("Allow", "GET, HEAD")
-        } else {
-            file
-        };
-    }
-    if !request.path.starts_with("/api/") {
-        return Response::error_page(404, "Not found.");
-    }
-
-    let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
-        return refuse(503, "The server is starting or stopping.");
-    };
-    let ids = match authorization::caller_identities(attached, request) {
-        Ok(ids) => ids,
-        Err((status, error)) => return refuse(status, error),
-    };
-
+    let &Call { attached, request, ids } = call;
     let client_admin = &attached.client_admin;
-    match (request.method.as_str(), route) {
+    match (request.method.as_str(), Route::find(&request.path)) {
         ("POST", Some(Route::Node)) if config.console_edit => {
-            match authorization::authorize_if_required(config, Some(attached), request) {
-                Ok(()) => edit::handle(attached, ids, request, body),
-                Err((status, error)) => refuse(status, error),
-            }
+            edit::handle(attached, ids.to_vec(), request, body)
         }
         ("POST", Some(Route::Node)) => refuse(
             403,
@@ -86,18 +74,18 @@ pub(super) fn handle(
         }
         (_, Some(Route::Overview)) => {
             let _response_guard = unpoisoned(response_lock.lock());
-            answer(Ok(overview::overview(attached, config, &ids, request.peer.ip())))
+            answer(Ok(overview::overview(attached, config, ids, request.peer.ip())))
         }
         (_, Some(Route::Watches)) => {
             let _response_guard = unpoisoned(response_lock.lock());
-            answer(Ok(overview::watches(attached, &ids)))
+            answer(Ok(overview::watches(attached, ids)))
         }
         (_, Some(Route::History)) => {
             let HistoryQuery { since } = request.parameters();
             answer(Ok(attached.timeline.since(since.and_then(|ms| ms.parse().ok()).unwrap_or(0))))
         }
         (_, Some(Route::Clients)) => {
-            match (client_admin.authorize(&ids), Selection::parse(&request.parameters())) {
+            match (client_admin.authorize(ids), Selection::parse(&request.parameters())) {
                 (Err(refusal), _) => one_line(Err::<(), _>(refusal)),
                 (Ok(()), Err(error)) => refuse(400, &error.to_string()),
                 (Ok(()), Ok(selection)) => {
@@ -106,20 +94,20 @@ pub(super) fn handle(
                 }
             }
         }
-        (_, Some(Route::EnsembleClients)) => one_line(client_admin.heaviest_clients(&ids)),
+        (_, Some(Route::EnsembleClients)) => one_line(client_admin.heaviest_clients(ids)),
         (_, Some(Route::Session)) => {
             let SessionQuery { id } = request.parameters();
-            one_line(client_admin.session_details(&ids, &id.unwrap_or_default()))
+            one_line(client_admin.session_details(ids, &id.unwrap_or_default()))
         }
         (_, Some(Route::Who)) => {
             let WhoQuery { path } = request.parameters();
-            one_line(client_admin.who(&ids, SessionId::NONE, &path.unwrap_or_default()))
+            one_line(client_admin.who(ids, SessionId::NONE, &path.unwrap_or_default()))
         }
         (_, Some(Route::Changes)) => {
-            one_line(changes::respond(attached, &ids, &request.parameters()))
+            one_line(changes::respond(attached, ids, &request.parameters()))
         }
-        (_, Some(Route::Largest)) => answer(Ok(largest::respond(attached, &ids))),
-        (_, Some(Route::Node)) => answer(znode::show(attached, &ids, &request.parameters())),
+        (_, Some(Route::Largest)) => answer(Ok(largest::respond(attached, ids))),
+        (_, Some(Route::Node)) => answer(znode::show(attached, ids, &request.parameters())),
         _ => Response::error_page(404, "Not found."),
     }
 }

@@ -1,36 +1,56 @@
 //! The AdminServer's operations that ZooKeeper does not have: changing the log level, transferring
 //! leadership, and closing connections and sessions. Each attempt is audited.
 
-use super::authorization::{self, Refusal};
-use super::{AdminServer, AttachedServer, answer, one_line, refuse};
+use super::{AdminServer, AttachedServer, answer, one_line};
 use crate::dispatch::leadership_transfer::{self, RequestedRole};
-use crate::operator::client_admin::{self, EndAction, Operator};
+use crate::operator::client_admin::{EndAction, Operator};
+use crate::operator::refusal::Refusal;
 use crate::system::locks::unpoisoned;
 use log::info;
-use oxkeeper_admin_api::routes::{DisconnectQuery, LogLevel, LogLevelQuery, MoveLeaderResponse};
-use oxkeeper_monitor::admin::commands::NOT_SERVING;
+use oxkeeper_admin_api::routes::{
+    DisconnectQuery, LogLevel, LogLevelQuery, MoveLeaderResponse, Route,
+};
+use oxkeeper_auth::Identity;
 use oxkeeper_monitor::admin::http::{Request, Response};
-use oxkeeper_proto::{SessionId, perms};
+use oxkeeper_proto::SessionId;
 use std::time::{Duration, Instant};
 
 /// The rate limit window: one leadership transfer and [`MAX_LEVEL_CHANGES`] log level changes.
 pub(super) const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) const MAX_LEVEL_CHANGES: usize = 5;
 
+/// The names of operations in the audit log.
+pub(super) const SET_LOG_LEVEL: &str = "setLogLevel";
+pub(super) const MOVE_LEADER: &str = "moveLeader";
+pub(super) const SHED_CONNECTIONS: &str = "shedConnections";
+
+/// A request to a running server, with the identities that its caller has proven.
+pub(super) struct Call<'a> {
+    pub attached: &'a AttachedServer,
+    pub request: &'a Request,
+    pub ids: &'a [Identity],
+}
+
+impl Call<'_> {
+    /// Writes the outcome of an operation to the audit log, and returns it.
+    pub(super) fn audit<T>(
+        &self,
+        operation: &str,
+        outcome: Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        if let Some(audit) = &self.attached.services.audit {
+            audit.log_admin_operation(self.ids, self.request.peer.ip(), operation, outcome.is_ok());
+        }
+        outcome
+    }
+}
+
 impl AdminServer {
     /// Returns the log level. POST changes it until the server exits.
-    pub(super) fn log_level(
-        &self,
-        attached: Option<&AttachedServer>,
-        request: &Request,
-    ) -> Response {
-        let change = |_: &AttachedServer| self.set_log_level(request);
-        let outcome = match request.method.as_str() {
-            "POST" => run_operation(attached, request, "setLogLevel", change),
-            _ => attached
-                .ok_or((503, NOT_SERVING))
-                .and_then(|attached| authorization::caller_identities(attached, request))
-                .map(drop),
+    pub(super) fn log_level(&self, call: &Call<'_>) -> Response {
+        let outcome = match call.request.method.as_str() {
+            "POST" => call.audit(SET_LOG_LEVEL, self.set_log_level(call.request)),
+            _ => Ok(()),
         };
 
         let level = log::max_level().to_string().to_ascii_lowercase();
@@ -39,19 +59,19 @@ impl AdminServer {
 
     fn set_log_level(&self, request: &Request) -> Result<(), Refusal> {
         if !self.config.log_level_enabled {
-            return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
+            return Err(Refusal::new(403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
         }
 
         let name = request.parameters::<LogLevelQuery>().level.filter(|name| !name.is_empty());
         let level = name.map(|name| name.parse()).transpose().map_err(|_| {
-            (
+            Refusal::new(
                 400,
                 "level must be off, error, warn, info, debug or trace, or empty to restore the \
                  startup level",
             )
         })?;
         if !unpoisoned(self.log_level_limiter.lock()).allow(Instant::now()) {
-            return Err((429, "too many log level changes: try again in 10 s"));
+            return Err(Refusal::new(429, "too many log level changes: try again in 10 s"));
         }
 
         oxkeeper_monitor::logging::set_level(level);
@@ -62,89 +82,56 @@ impl AdminServer {
     }
 
     /// Transfers leadership away from this server if it leads, and to this server otherwise.
-    pub(super) fn move_leader(
-        &self,
-        attached: Option<&AttachedServer>,
-        request: &Request,
-    ) -> Response {
-        if request.method != "POST" {
-            return refuse(405, "leadership transfer requires POST").with_header("Allow", "POST");
+    pub(super) fn move_leader(&self, call: &Call<'_>) -> Response {
+        let outcome = call.audit(MOVE_LEADER, self.request_transfer(call));
+        answer(outcome.map(|leader| MoveLeaderResponse { leader }))
+    }
+
+    /// Returns which server is to lead.
+    fn request_transfer(&self, call: &Call<'_>) -> Result<&'static str, Refusal> {
+        if !self.config.move_leader_enabled {
+            return Err(Refusal::new(403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
+        }
+        let mut transfer_limiter = unpoisoned(self.transfer_limiter.lock());
+        if !transfer_limiter.allow(Instant::now()) {
+            return Err(Refusal::new(429, "too many leadership transfers: try again in 10 s"));
         }
 
-        let change = |attached: &AttachedServer| {
-            if !self.config.move_leader_enabled {
-                return Err((403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
-            }
-            let mut transfer_limiter = unpoisoned(self.transfer_limiter.lock());
-            if !transfer_limiter.allow(Instant::now()) {
-                return Err((429, "too many leadership transfers: try again in 10 s"));
-            }
-
-            let requested = if attached.dispatcher.orders_writes() {
-                RequestedRole::Follow
-            } else {
-                RequestedRole::Lead
-            };
-            info!("Leadership transfer requested by {}", request.peer);
-            if !leadership_transfer::request(&attached.dispatcher, requested) {
-                transfer_limiter.refund();
-                return Err((
-                    409,
-                    "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
-                     or an Oxkeeper version without leadership transfer",
-                ));
-            }
-            Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
-        };
-
-        answer(
-            run_operation(attached, request, "moveLeader", change)
-                .map(|leader| MoveLeaderResponse { leader }),
-        )
+        let dispatcher = &call.attached.dispatcher;
+        let requested =
+            if dispatcher.orders_writes() { RequestedRole::Follow } else { RequestedRole::Lead };
+        info!("Leadership transfer requested by {}", call.request.peer);
+        if !leadership_transfer::request(dispatcher, requested) {
+            transfer_limiter.refund();
+            return Err(Refusal::new(
+                409,
+                "cannot transfer leadership: there is no leader, or a member runs ZooKeeper or an \
+                 Oxkeeper version without leadership transfer",
+            ));
+        }
+        Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
     }
 }
 
-/// Closes a connection or a session.
+/// Closes a connection or a session. If `admission` is an error, it only audits the attempt.
 pub(super) fn execute_end_action(
-    attached: Option<&AttachedServer>,
-    request: &Request,
-    action: EndAction,
+    call: &Call<'_>,
+    admission: Result<(), Refusal>,
+    route: Route,
 ) -> Response {
-    if request.method != "POST" {
-        return refuse(405, "closing a connection or session requires POST")
-            .with_header("Allow", "POST");
-    }
-    let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
+    let admission = admission.map_err(|Refusal { status, text }| {
+        let remedy = "authenticate as a user with ADMIN permission on /";
+        Refusal::new(status, format!("{}: {remedy}.", text.trim_end_matches('.')))
+    });
+    let operator =
+        Operator { ids: call.ids, address: call.request.peer.ip(), session: SessionId::NONE };
 
-    let mut ids = Vec::new();
-    let admission =
-        authorization::authorize_with_permissions(attached, request, &mut ids, &[perms::ADMIN])
-            .map_err(|(status, error)| {
-                let remedy = "authenticate as a user with ADMIN permission on /";
-                client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
-            });
-    let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
-
-    let DisconnectQuery { session, address, now } = request.parameters();
-    let is_now = action == EndAction::End && now.as_deref() == Some("true");
-    let action = if is_now { EndAction::EndNow } else { action };
+    let DisconnectQuery { session, address, now } = call.request.parameters();
+    let action = match route {
+        Route::EndSession if now.as_deref() == Some("true") => EndAction::EndNow,
+        Route::EndSession => EndAction::End,
+        _ => EndAction::Disconnect,
+    };
     let target = session.or(address).unwrap_or_default();
-    one_line(attached.client_admin.execute_end_action(&operator, admission, action, &target))
-}
-
-/// Authorises and runs an operation, and writes each attempt to the audit log.
-pub(super) fn run_operation<T>(
-    attached: Option<&AttachedServer>,
-    request: &Request,
-    operation: &str,
-    change: impl FnOnce(&AttachedServer) -> Result<T, Refusal>,
-) -> Result<T, Refusal> {
-    let attached = attached.ok_or((503, NOT_SERVING))?;
-    let mut ids = Vec::new();
-    let outcome = authorization::authorize_operator(attached, request, &mut ids)
-        .and_then(|()| change(attached));
-    if let Some(audit) = &attached.services.audit {
-        audit.log_admin_operation(&ids, request.peer.ip(), operation, outcome.is_ok());
-    }
-    outcome
+    one_line(call.attached.client_admin.execute_end_action(&operator, admission, action, &target))
 }

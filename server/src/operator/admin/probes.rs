@@ -17,7 +17,7 @@ const PLAIN: &str = "text/plain;charset=utf-8";
 pub(super) fn health_of(attached: Option<&AttachedServer>, request: &Request) -> Health {
     match attached {
         Some(attached) => {
-            let ids = authorization::caller_identities(attached, request);
+            let ids = authorization::client_identities(attached, request);
             let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
             health::check_for(&attached.dispatcher, audience)
         }

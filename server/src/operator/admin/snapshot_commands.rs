@@ -1,7 +1,8 @@
 //! Implements ZooKeeper's AdminServer commands `snapshot` and `restore`.
 
-use super::{AdminServer, AttachedServer, download, json};
+use super::{AdminServer, AttachedServer, download, json, refuse_command};
 use crate::disk::restore;
+use crate::operator::refusal::Refusal;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_admin_api::commands::RestoreResponse;
@@ -29,24 +30,21 @@ impl AdminServer {
     /// Writes a snapshot to `dataDir`, streams one to the caller, or both.
     pub(super) fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
         let name = AdminCommand::Snapshot.name();
-        let refuse = |status, reason: &str| {
-            warn!("{reason}");
-            json(status, responses::success(name, ()))
-        };
         let services = &attached.services;
 
         if !self.config.snapshot_enabled {
-            return refuse(503, "Snapshot command is disabled");
+            return fail_as_zookeeper(name, 503, "Snapshot command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(
+            return fail_as_zookeeper(
+                name,
                 500,
                 "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
         if !unpoisoned(self.snapshot_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
-            return refuse(429, "Snapshot request was rate limited");
+            return fail_as_zookeeper(name, 429, "Snapshot request was rate limited");
         }
 
         let SnapshotQuery { streaming, persist } = request.parameters();
@@ -56,7 +54,10 @@ impl AdminServer {
             (true, _) => write_snapshot(attached, streams),
             (false, true) => download::begin(attached, request.peer),
             (false, false) => {
-                return json(400, responses::failure(name, "persist=false needs streaming=true"));
+                return refuse_command(
+                    name,
+                    &Refusal::new(400, "persist=false needs streaming=true"),
+                );
             }
         };
 
@@ -64,7 +65,8 @@ impl AdminServer {
             Ok(response) => response,
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
-                refuse(
+                fail_as_zookeeper(
+                    name,
                     500,
                     &format!(
                         "Exception occurred when taking the snapshot via the snapshot admin \
@@ -82,28 +84,25 @@ impl AdminServer {
         body: &mut Body<'_, '_>,
     ) -> Response {
         let name = AdminCommand::Restore.name();
-        let refuse = |status, reason: &str| {
-            warn!("{reason}");
-            json(status, responses::success(name, ()))
-        };
         let services = &attached.services;
 
         if !self.config.restore_enabled {
-            return refuse(503, "Restore command is disabled");
+            return fail_as_zookeeper(name, 503, "Restore command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(
+            return fail_as_zookeeper(
+                name,
                 500,
                 "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
         if !unpoisoned(self.restore_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
-            return refuse(429, "Restore request was rate limited");
+            return fail_as_zookeeper(name, 429, "Restore request was rate limited");
         }
         if services.config.ensemble.is_some() {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-            return json(500, responses::failure(name, MANUAL_RESTORE_ADVICE));
+            return refuse_command(name, &Refusal::new(500, MANUAL_RESTORE_ADVICE));
         }
 
         let started = Instant::now();
@@ -113,7 +112,8 @@ impl AdminServer {
             Ok(staged) => staged,
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-                return refuse(
+                return fail_as_zookeeper(
+                    name,
                     500,
                     &format!(
                         "Exception occurred when restore snapshot via the restore command: \
@@ -144,6 +144,13 @@ impl AdminServer {
         }
         json(200, responses::success(name, RestoreResponse { last_zxid: zxid.0 }))
     }
+}
+
+/// Responds to a failure as ZooKeeper does, whose scripts may compare the body: only the status
+/// shows the failure, `error` is null, and the reason goes to the log.
+fn fail_as_zookeeper(name: &str, status: u16, reason: &str) -> Response {
+    warn!("{reason}");
+    json(status, responses::success(name, ()))
 }
 
 /// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.

@@ -2,14 +2,15 @@
 //! client port (`who`, `disconnect`, `endsession`). They are JSON, and run with the identities of
 //! the caller's connection.
 
-use super::{ClientAdmin, EndAction, Operator, Refusal, parse_session};
+use super::{ClientAdmin, EndAction, Operator, parse_session};
+use crate::operator::refusal::Refusal;
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest as Request, HasEnded};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_replica::front::AdminRequest;
 
 pub(super) fn handle(client_admin: &ClientAdmin, admin_request: AdminRequest) {
     let response =
-        execute(client_admin, &admin_request).unwrap_or_else(|Refusal(status, error)| {
+        execute(client_admin, &admin_request).unwrap_or_else(|Refusal { status, text: error }| {
             to_line(&ErrorResponse { error, status: Some(status) })
         });
 

@@ -3,9 +3,10 @@
 
 use super::fan_out::FanOut;
 use super::handlers::limit_paths;
-use super::{ClientAdmin, Refusal, parse_session};
+use super::{ClientAdmin, parse_session};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::limits::can_read_path;
+use crate::operator::refusal::Refusal;
 use oxkeeper_admin_api::Session;
 use oxkeeper_admin_api::clients::{ConnectionsByHost, EnsembleClients, SessionDetails};
 use oxkeeper_admin_api::members::{Client, Heaviest};

@@ -11,8 +11,9 @@
 
 use super::fan_out::{self, FanOut};
 use super::handlers::format_identities;
-use super::{ClientAdmin, Refusal, parse_session, session_of};
+use super::{ClientAdmin, parse_session, session_of};
 use crate::operator::loopback::{self, ChangeError};
+use crate::operator::refusal::Refusal;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
@@ -150,7 +151,7 @@ pub(super) fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refus
     } else {
         " It may also be a local session on a server that did not respond."
     };
-    Refusal(
+    Refusal::new(
         404,
         format!(
             "Session {session} not found: it was closed, has expired, or never existed.{caveat}"
@@ -249,7 +250,7 @@ impl ClientAdmin {
         let target = target.trim();
         if report.closed_count == 0 {
             let which = if fan_out.is_complete() { "No server" } else { "No responding server" };
-            return Err(Refusal(
+            return Err(Refusal::new(
                 404,
                 format!("{which} has a client connection that matches {target}."),
             ));
@@ -272,7 +273,7 @@ impl ClientAdmin {
             return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
         if unpoisoned(self.terminations.pending.lock()).len() >= MAX_TERMINATIONS {
-            return Err(Refusal(
+            return Err(Refusal::new(
                 429,
                 format!(
                     "Too many pending endsession requests (limit {MAX_TERMINATIONS}): try again \
@@ -309,8 +310,9 @@ impl ClientAdmin {
                 Ok(tracker.timeout_ms)
             }
         };
-        let within_ms = within_ms
-            .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
+        let within_ms = within_ms.map_err(|cause| {
+            Refusal::new(503, format!("Cannot close session {session}: {cause}."))
+        })?;
 
         report.ending = Some(api::TerminationStatus {
             session: Session(session),

@@ -1,7 +1,7 @@
 //! Throttles expensive admin queries. They run one at a time, each followed by a cooldown of twice
 //! its cost, so that together they use at most a third of one CPU.
 
-use super::Refusal;
+use crate::operator::refusal::Refusal;
 use crate::system::locks::unpoisoned;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Mutex;
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn throttle_enforces_a_cooldown_and_rejects_excess_callers() {
         let throttle = Throttle::by_elapsed_time();
-        let status = || throttle.run(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
+        let status = || throttle.run(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.status);
         let work = || {
             let started = Instant::now();
             std::thread::sleep(Duration::from_millis(2));

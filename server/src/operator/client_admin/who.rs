@@ -10,7 +10,8 @@
 
 use super::fan_out::{FanOut, MemberResponse};
 use super::handlers::MAX_WATCHERS;
-use super::{ClientAdmin, Refusal, truncate};
+use super::{ClientAdmin, truncate};
+use crate::operator::refusal::Refusal;
 use crate::peers::election::rpc::CHUNK_BYTES;
 use oxkeeper_admin_api::client_admin::{Connection, Owner, Watcher, Who};
 use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
@@ -156,9 +157,10 @@ impl ClientAdmin {
         if path.len() > MAX_PATH_BYTES {
             let text =
                 format!("Path too long: the who command accepts at most {MAX_PATH_BYTES} bytes.");
-            return Err(Refusal(400, text));
+            return Err(Refusal::new(400, text));
         }
-        path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
+        path::validate(path)
+            .map_err(|error| Refusal::new(400, format!("Invalid path: {error}.")))?;
 
         let mut caller =
             Caller { client_admin: self, ids, session, permissions: Default::default() };

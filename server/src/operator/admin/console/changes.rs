@@ -14,8 +14,9 @@ use super::barrier::{CacheKey, VisibilityBarrier, end_of, is_deletion};
 use super::value;
 use super::znode::permission_letters;
 use crate::operator::admin::AttachedServer;
-use crate::operator::client_admin::{Refusal, truncate};
+use crate::operator::client_admin::truncate;
 use crate::operator::limits::bypasses_acls;
+use crate::operator::refusal::Refusal;
 use oxkeeper_admin_api::Session;
 use oxkeeper_admin_api::console::{self as api, Change, ChangeOrGap, Changes};
 use oxkeeper_admin_api::members::Transaction;
@@ -53,7 +54,7 @@ pub(super) fn respond(
     parameters: &ChangesQuery,
 ) -> Result<Changes, Refusal> {
     let path = parameters.path.as_deref().unwrap_or("/");
-    path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
+    path::validate(path).map_err(|error| Refusal::new(400, format!("Invalid path: {error}.")))?;
     let until = parameters.until.as_deref().filter(|text| !text.is_empty()).map(parse_zxid);
     let until = until.transpose()?;
 
@@ -109,7 +110,7 @@ fn search(
     if !services.status.get().is_serving() {
         let text = "This server has no leader, so it cannot tell which changes were committed. \
                     Run `oxkeeper history` to read its data files directly.";
-        return Err(Refusal(503, text.to_owned()));
+        return Err(Refusal::new(503, text.to_owned()));
     }
     let reader = Reader::authorize(attached, ids, path)?;
 
@@ -206,7 +207,10 @@ fn zxid_of(entry: &Entry) -> Option<Zxid> {
 
 fn parse_zxid(text: &str) -> Result<Zxid, Refusal> {
     Zxid::from_hex(text).ok_or_else(|| {
-        Refusal(400, "Invalid until parameter: expected a zxid such as 0x10000002a.".to_owned())
+        Refusal::new(
+            400,
+            "Invalid until parameter: expected a zxid such as 0x10000002a.".to_owned(),
+        )
     })
 }
 
@@ -249,7 +253,7 @@ impl<'a> Reader<'a> {
         let Some((acl, stat)) = nearest else {
             let text = "Permission denied: READ is required on this znode or, if it was deleted, \
                         on its nearest existing ancestor.";
-            return Err(Refusal(403, text.to_owned()));
+            return Err(Refusal::new(403, text.to_owned()));
         };
 
         // Before a znode on the path was created, its parent was the nearest existing ancestor, so
@@ -344,7 +348,7 @@ impl<'a> Reader<'a> {
             }
             _ => format!("Cannot search the transaction logs: {error}."),
         };
-        Refusal(503, format!("{cause} Try `oxkeeper history` on this server's host."))
+        Refusal::new(503, format!("{cause} Try `oxkeeper history` on this server's host."))
     }
 
     /// Returns what the caller may know of an event.

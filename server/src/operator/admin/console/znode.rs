@@ -6,7 +6,7 @@
 use super::children::{self, Order, Page, PageRequest};
 use super::value;
 use crate::operator::admin::AttachedServer;
-use crate::operator::admin::authorization::Refusal;
+use crate::operator::refusal::Refusal;
 use oxkeeper_admin_api::console::{Node, Stat, VisibleStat};
 use oxkeeper_admin_api::routes::NodeQuery;
 use oxkeeper_auth::Identity;
@@ -36,21 +36,26 @@ pub(super) fn show(
     let parts: Vec<&str> =
         query.parts.as_deref().map_or(PARTS.to_vec(), |parts| parts.split(',').collect());
     if parts.iter().any(|part| !PARTS.contains(part)) {
-        return Err((400, "Invalid `parts` parameter: expected stat, data, acl or children."));
+        return Err(Refusal::new(
+            400,
+            "Invalid `parts` parameter: expected stat, data, acl or children.",
+        ));
     }
     let order = match query.order.as_deref() {
         None | Some("bytes") => Order::Bytes,
         Some("natural") => Order::Natural,
-        Some(_) => return Err((400, "Invalid `order` parameter: expected bytes or natural.")),
+        Some(_) => {
+            return Err(Refusal::new(400, "Invalid `order` parameter: expected bytes or natural."));
+        }
     };
 
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
     if tree.is_placeholder() {
-        return Err((503, LOADING));
+        return Err(Refusal::new(503, LOADING));
     }
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
-        return Err((404, "There is no such znode."));
+        return Err(Refusal::new(404, "There is no such znode."));
     };
 
     let may_read = schemes.permits(node.acl(), perms::READ, ids);
