@@ -43,13 +43,13 @@ impl Epochs {
 
     /// Records a write of `acceptedEpoch` that is durable at this barrier.
     pub(crate) fn begin_accept(&mut self, step: u64, epoch: i64) {
-        debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
+        assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.accepting = Some((step, epoch));
     }
 
     /// Records a write of `currentEpoch` that is durable at this barrier.
     pub(crate) fn begin_commit(&mut self, step: u64, epoch: i64) {
-        debug_assert!(
+        assert!(
             (self.current..=self.accepted).contains(&epoch),
             "epochs-in-order: {epoch}, with current {} and accepted {}",
             self.current,

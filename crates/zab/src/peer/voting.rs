@@ -197,8 +197,8 @@ impl Peer {
             return;
         }
 
-        debug_assert!(!self.shared.epochs.is_pending(), "roles-do-not-overlap: epoch not durable");
-        debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
+        assert!(!self.shared.epochs.is_pending(), "roles-do-not-overlap: epoch not durable");
+        assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
             self.shared.leases.lock().has_resigned(),
             "disconnect-before-expiry: still renewing the leases of the previous role"

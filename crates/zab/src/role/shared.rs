@@ -192,7 +192,7 @@ impl Shared {
     }
 
     pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes) {
-        debug_assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
+        assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
         self.announce(epoch_of(zxid));
         self.history.append(zxid, payload, &mut self.outputs);
     }

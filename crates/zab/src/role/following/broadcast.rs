@@ -266,11 +266,7 @@ impl Following {
             return;
         }
 
-        debug_assert_eq!(
-            shared.epochs.current(),
-            self.epoch,
-            "newleader-first: ACK before NEWLEADER"
-        );
+        assert_eq!(shared.epochs.current(), self.epoch, "newleader-first: ACK before NEWLEADER");
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
         // `step` is the number of proposals that one ACK may cover.

@@ -344,11 +344,7 @@ impl Following {
     /// Acknowledges NEWLEADER, when first the history and then the epoch are durable
     /// (`durable-before-acknowledged`).
     pub(super) fn acknowledge_new_leader(&mut self, now_ms: u64, shared: &mut Shared) {
-        debug_assert_eq!(
-            shared.epochs.current(),
-            self.epoch,
-            "durable-before-acknowledged: NEWLEADER"
-        );
+        assert_eq!(shared.epochs.current(), self.epoch, "durable-before-acknowledged: NEWLEADER");
 
         // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;
@@ -362,7 +358,7 @@ impl Following {
     }
 
     fn handle_up_to_date(&mut self, now_ms: u64, shared: &mut Shared, flags: LeaderFlags) {
-        debug_assert!(!shared.is_replacing(), "staged-until-complete");
+        assert!(!shared.is_replacing(), "staged-until-complete");
 
         // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));

@@ -250,7 +250,7 @@ impl Following {
 
     /// Sends ACKEPOCH with the current epoch, or with -1 for a promise that does not count.
     fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
-        debug_assert!(
+        assert!(
             current == -1 || shared.epochs.accepted() == self.epoch,
             "epoch-promised-once: the promise of {} is not durable",
             self.epoch

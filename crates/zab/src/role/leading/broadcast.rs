@@ -43,7 +43,7 @@ impl Leading {
         if ends_epoch && !mutant!(CounterRunsOver) {
             return Err(RoleEnd::CounterExhausted);
         }
-        debug_assert!(
+        assert!(
             self.is_standalone || shared.epochs.accepted() == self.epoch,
             "epochs-in-order: proposing {zxid} after accepting epoch {}",
             shared.epochs.accepted()

@@ -122,7 +122,7 @@ impl Leading {
         // LEADERINFO goes out while this promise is still being written to disk, so that the fsyncs
         // of all members overlap. That is safe, since `finish_discovery` waits for it: if a crash
         // loses the promise, this server has not led in that epoch.
-        debug_assert!(!shared.epochs.is_pending(), "epoch-promised-once: stale accepted epoch");
+        assert!(!shared.epochs.is_pending(), "epoch-promised-once: stale accepted epoch");
         shared.accept_epoch(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
@@ -338,9 +338,14 @@ impl Leading {
             return;
         }
 
+        assert_eq!(
+            shared.epochs.current(),
+            self.epoch,
+            "durable-before-acknowledged: the leader's own epoch"
+        );
         debug_assert!(
-            shared.epochs.current() == self.epoch && shared.history.durable() >= self.initial,
-            "durable-before-acknowledged: the leader's own history and epoch"
+            shared.history.durable() >= self.initial,
+            "durable-before-acknowledged: the leader's own history"
         );
 
         self.phase = Phase::Established;
