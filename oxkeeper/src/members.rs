@@ -10,23 +10,15 @@ use crate::electorate::Electorate;
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
 use crate::security;
-use comparison::Difference;
+use comparison::{Difference, Unlisted};
 use endpoints::Endpoint;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::address::Address;
-use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Member, Sid};
 use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
-
-/// Metrics in `mntr` that show the use of a feature, and the option that enables it.
-const FEATURE_METRICS: &[(&str, &str)] = &[
-    ("zk_local_sessions", "localSessionsEnabled"),
-    ("zk_observer_master_connections", "observerMasterPort"),
-    ("zk_observer_masters_connections", "observerMasterPort"),
-];
 
 /// The result of querying each member.
 type Responses = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
@@ -259,14 +251,18 @@ fn check_membership(
         match unlisted {
             // This server is an unlisted observer. A leader accepts such observers, which lets
             // operators try Oxkeeper without changing the ensemble.
-            Some((sid, true)) if sid == ensemble.my_id => continue,
-            Some((_, true)) => report.warn(&format!("{name} lists different observers: {text}")),
+            Some(Unlisted::Observer(sid)) if sid == ensemble.my_id => continue,
+            Some(Unlisted::Observer(_)) => {
+                report.warn(&format!("{name} lists different observers: {text}"))
+            }
             // This server is a new voter. Adding one voter is safe, because every majority of the
             // old voters overlaps every majority of the new voters.
-            Some((sid, false)) if sid == ensemble.my_id && !is_running => report.warn(&format!(
-                "{name} does not list this server yet: add it with reconfig, or by a rolling \
+            Some(Unlisted::Voter(sid)) if sid == ensemble.my_id && !is_running => {
+                report.warn(&format!(
+                    "{name} does not list this server yet: add it with reconfig, or by a rolling \
                  restart"
-            )),
+                ))
+            }
             _ if info.may_have_stale_config() => report.warn(&format!(
                 "{name} has a different membership in /zookeeper/config, which a ZooKeeper leader \
                  may not have updated; compare its zoo.cfg: {text}"
@@ -287,8 +283,8 @@ fn check_membership(
     }
 }
 
-/// Reports a member's timing options that differ from this configuration, and features in use that
-/// Oxkeeper does not support.
+/// Reports a member's timing options that differ from this configuration, and an election algorithm
+/// that Oxkeeper does not support.
 fn check_options(
     report: &mut Report,
     name: &str,
@@ -315,21 +311,6 @@ fn check_options(
                  ensemble with electionAlg=3 first"
             ),
         );
-    }
-
-    for (metric, option) in FEATURE_METRICS {
-        let in_use = info
-            .metrics
-            .get(*metric)
-            .is_some_and(|value| value.parse::<f64>().is_ok_and(|value| value > 0.0));
-        if in_use
-            && table::find(option).is_some_and(|row| matches!(row.status, Status::Unsupported(_)))
-        {
-            report.fail(
-                EXIT_UNEXPECTED_ERROR,
-                &format!("{name} uses {option} (see {metric} in mntr), which is not supported yet"),
-            );
-        }
     }
 }
 

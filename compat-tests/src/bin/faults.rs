@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use clap::{arg, value_parser};
 use oxkeeper_compat_tests::faults::check::Check;
 use oxkeeper_compat_tests::faults::comparison::Verdict;
 use oxkeeper_compat_tests::faults::reference::{Reference, Values};
@@ -26,7 +27,7 @@ struct Options {
 }
 
 fn main() -> ExitCode {
-    match parse(std::env::args().skip(1)).and_then(|options| execute(&options)) {
+    match parse().and_then(|options| execute(&options)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("{reason}");
@@ -35,55 +36,52 @@ fn main() -> ExitCode {
     }
 }
 
-fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String> {
+fn parse() -> Result<Options, String> {
+    let matches = clap::Command::new("cargo xtask faults")
+        .args([
+            arg!([scenario] ... "Selects the scenarios whose names contain this"),
+            arg!(--list "Prints the names of the scenarios"),
+            arg!(--jobs <N> "Concurrent runs").value_parser(value_parser!(usize)),
+            arg!(--part <PART> "I/N: every Nth scenario, starting with the Ith")
+                .value_parser(parse_part),
+            arg!(--reference <NAME> "Uses only one").value_parser(["zookeeper", "previous"]),
+            arg!(--record <RUNS> "Records reference values").value_parser(value_parser!(usize)),
+        ])
+        .get_matches();
+
     let all = scenarios::all();
-    let mut options = Options {
-        scenarios: Vec::new(),
-        references: Reference::ALL.to_vec(),
-        jobs: 8,
-        runs_to_record: None,
-        is_list: false,
-    };
-    let mut names = Vec::new();
-    let mut part = 1;
-    let mut parts = 1;
-    while let Some(argument) = arguments.next() {
-        let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
-        let number =
-            |text: &str| text.parse().map_err(|_| format!("{argument}: {text:?} is not a number"));
-        match argument.as_str() {
-            "--jobs" => options.jobs = number(&value()?)?,
-            "--record" => options.runs_to_record = Some(number(&value()?)?),
-            "--reference" => {
-                options.references = match value()?.as_str() {
-                    "zookeeper" => vec![Reference::ZooKeeper],
-                    "previous" => vec![Reference::Previous],
-                    other => {
-                        return Err(format!("--reference {other}: choose zookeeper or previous"));
-                    }
-                };
-            }
-            "--list" => options.is_list = true,
-            "--part" => {
-                let value = value()?;
-                let (one, of) = value.split_once('/').ok_or("--part needs a value such as 1/3")?;
-                part = number(one)?;
-                parts = number(of)?;
-            }
-            name if all.iter().any(|it| it.name.contains(name)) => names.push(argument),
-            _ => return Err(format!("unknown option or scenario {argument:?}; see --list")),
-        }
-    }
-    if !(1..=parts).contains(&part) {
-        return Err(format!("there is no part {part} of {parts}"));
+    let names: Vec<&String> = matches.get_many("scenario").unwrap_or_default().collect();
+    if let Some(name) = names.iter().find(|name| !all.iter().any(|it| it.name.contains(**name))) {
+        return Err(format!("unknown scenario {name:?}; see --list"));
     }
     let is_named =
-        |it: &Scenario| names.is_empty() || names.iter().any(|name| it.name.contains(name));
-    options.scenarios = all.into_iter().filter(is_named).skip(part - 1).step_by(parts).collect();
-    if options.scenarios.is_empty() {
+        |it: &Scenario| names.is_empty() || names.iter().any(|name| it.name.contains(*name));
+    let (part, parts): (usize, usize) = *matches.get_one("part").unwrap_or(&(1, 1));
+    let scenarios: Vec<_> =
+        all.into_iter().filter(is_named).skip(part - 1).step_by(parts).collect();
+    if scenarios.is_empty() {
         return Err(format!("part {part} of {parts} has no scenario"));
     }
-    Ok(options)
+
+    let references = match matches.get_one::<String>("reference").map(String::as_str) {
+        Some("zookeeper") => vec![Reference::ZooKeeper],
+        Some(_) => vec![Reference::Previous],
+        None => Reference::ALL.to_vec(),
+    };
+    Ok(Options {
+        scenarios,
+        references,
+        jobs: *matches.get_one("jobs").unwrap_or(&8),
+        runs_to_record: matches.get_one("record").copied(),
+        is_list: matches.get_flag("list"),
+    })
+}
+
+fn parse_part(text: &str) -> Result<(usize, usize), &'static str> {
+    text.split_once('/')
+        .and_then(|(part, parts)| part.parse().ok().zip(parts.parse().ok()))
+        .filter(|(part, parts)| (1..=*parts).contains(part))
+        .ok_or("expected a value such as 1/3")
 }
 
 fn execute(options: &Options) -> Result<(), String> {

@@ -9,6 +9,7 @@ use std::process::{Command, ExitCode};
 use std::sync::mpsc::{Sender, channel};
 use std::{fs, panic, thread};
 
+use clap::arg;
 use oxkeeper_compat_tests::released::run_ok;
 use oxkeeper_compat_tests::subject::{oxkeeper_binary, workspace};
 use oxkeeper_compat_tests::waits::count::Waits;
@@ -24,7 +25,7 @@ const OXKEEPER: &str = "Oxkeeper";
 type Key = (&'static str, String);
 
 fn main() -> ExitCode {
-    match execute(std::env::args().skip(1).collect()) {
+    match execute() {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("{reason}");
@@ -33,14 +34,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn execute(mut arguments: Vec<String>) -> Result<(), String> {
-    let is_list = take_flag(&mut arguments, "--list");
-    let is_publishing = take_flag(&mut arguments, "--publish");
-    if is_publishing && !arguments.is_empty() {
-        return Err("--publish takes no filter or other option".to_owned());
-    }
-    let rows = select(&arguments)?;
-    if is_list {
+fn execute() -> Result<(), String> {
+    let matches = clap::Command::new("cargo xtask waits")
+        .args([
+            arg!([row] ... "Selects the rows whose names contain this"),
+            arg!(--list "Prints the names of the rows"),
+            arg!(--publish "Also rewrites the performance page").conflicts_with("row"),
+        ])
+        .get_matches();
+    let is_publishing = matches.get_flag("publish");
+    let filters: Vec<String> = matches.get_many("row").unwrap_or_default().cloned().collect();
+    let rows = select(&filters)?;
+    if matches.get_flag("list") {
         for row in rows {
             println!("{row}");
         }
@@ -79,18 +84,12 @@ fn publish(comparisons: &[Comparison], binary: &Path) -> Result<(), String> {
     fs::write(&path, report::update_page(&page, comparisons, version)?).map_err(at_path)
 }
 
-fn take_flag(arguments: &mut Vec<String>, flag: &str) -> bool {
-    let count = arguments.len();
-    arguments.retain(|argument| argument != flag);
-    arguments.len() < count
-}
-
 /// Returns the rows whose names contain any of the filters, or all rows.
 fn select(filters: &[String]) -> Result<Vec<Row>, String> {
     let mut rows = rows::all();
     for filter in filters {
         if !rows.iter().any(|row| row.to_string().contains(filter)) {
-            return Err(format!("unknown option or row {filter:?}; see --list"));
+            return Err(format!("unknown row {filter:?}; see --list"));
         }
     }
     if !filters.is_empty() {

@@ -30,11 +30,11 @@ impl PrivateKey {
     pub(crate) fn belongs_to(&self, certificate: &Certificate) -> bool {
         let compare = || -> Result<bool, Malformed> {
             let mut public = Reader::new(&certificate.public_key).enter(der::SEQUENCE)?;
-            public.next()?;
+            let _algorithm = public.next()?;
             let public = public.expect(der::BIT_STRING)?;
 
             let mut info = Reader::new(&self.der).enter(der::SEQUENCE)?;
-            info.number()?;
+            let _version = info.number()?;
             let is_elliptic = info.enter(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
             let key = info.expect(der::OCTET_STRING)?;
             if !is_elliptic {
@@ -44,8 +44,8 @@ impl PrivateKey {
             }
 
             let mut key = Reader::new(key).enter(der::SEQUENCE)?;
-            key.number()?;
-            key.next()?;
+            let _version = key.number()?;
+            let _private_key = key.next()?;
             Ok(key.enter(der::CONTEXT_1)?.expect(der::BIT_STRING)? == public)
         };
         compare() == Ok(true)
@@ -55,7 +55,7 @@ impl PrivateKey {
     /// require it, so it is copied from the certificate `leaf`.
     pub(crate) fn from_pkcs8(bytes: &[u8], leaf: Option<&Certificate>) -> Result<Self, Malformed> {
         let mut info = Reader::new(bytes).enter(der::SEQUENCE)?;
-        info.number()?;
+        let _version = info.number()?;
         let algorithm = info.next()?;
         let key = info.octets()?;
 

@@ -38,7 +38,7 @@ pub const CONFIG_VERSION: i32 = -1;
 const ANY_VERSION: i32 = -1;
 
 /// Options of the checks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct PrepareOptions {
     /// Whether TTL nodes may be created (`zookeeper.extendedTypesEnabled`).
     pub extended_types: bool,

@@ -12,6 +12,7 @@ use crate::server::{self, ScratchDirectory, ServerKind};
 use crate::shapes::{self, SHAPES};
 use crate::slow_disk;
 use crate::source::{self, Creates, RequestSource};
+use clap::{Arg, ArgAction, ArgMatches};
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -139,41 +140,36 @@ const VALUES: &[&str] = &[
 
 /// `--name value`, `--flag` and words, in any order.
 pub(crate) struct Options {
-    values: Vec<(String, String)>,
+    matches: ArgMatches,
     pub(crate) positionals: Vec<String>,
 }
 
 impl Options {
     fn parse(arguments: &[String]) -> Result<Self, String> {
-        let mut options = Self { values: Vec::new(), positionals: Vec::new() };
-        let mut rest = arguments.iter();
-        while let Some(argument) = rest.next() {
-            match argument.strip_prefix("--") {
-                // The spelling of `oxkeeper cli` and `oxkeeper bench`.
-                _ if argument == "-server" || argument == "--server" => {
-                    let value = rest.next().ok_or(format!("{argument} needs a value"))?;
-                    options.values.push(("address".to_string(), value.clone()));
-                }
-                None => options.positionals.push(argument.clone()),
-                Some(name) if FLAGS.contains(&name) => {
-                    options.values.push((name.to_string(), String::new()))
-                }
-                Some(name) if VALUES.contains(&name) => {
-                    let value = rest.next().ok_or(format!("--{name} needs a value"))?;
-                    options.values.push((name.to_string(), value.clone()));
-                }
-                Some(name) => return Err(format!("unknown option --{name}\n\n{HELP}")),
-            }
-        }
-        Ok(options)
+        let flags = FLAGS.map(|name| Arg::new(name).long(name).action(ArgAction::SetTrue));
+        let values = VALUES.iter().map(|name| Arg::new(name).long(name).allow_hyphen_values(true));
+        let command = clap::Command::new("oxkeeper-bench")
+            .no_binary_name(true)
+            .disable_help_flag(true)
+            .args_override_self(true)
+            .args(flags)
+            .args(values)
+            .mut_arg("address", |address| address.alias("server"))
+            .arg(Arg::new("words").action(ArgAction::Append));
+
+        // `-server` is the spelling of `oxkeeper cli` and `oxkeeper bench`.
+        let arguments = arguments.iter().map(|it| if it == "-server" { "--server" } else { it });
+        let matches = command.try_get_matches_from(arguments).map_err(|error| error.to_string())?;
+        let positionals = matches.get_many("words").unwrap_or_default().cloned().collect();
+        Ok(Self { matches, positionals })
     }
 
     pub(crate) fn flag(&self, name: &str) -> bool {
-        self.text(name).is_some()
+        self.matches.get_flag(name)
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
-        self.values.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.matches.get_one::<String>(name).map(String::as_str)
     }
 
     pub(crate) fn value<T: std::str::FromStr>(&self, name: &str, default: T) -> Result<T, String> {

@@ -32,7 +32,7 @@ use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::clickhouse::KeeperExtensions;
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
 use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
@@ -369,19 +369,7 @@ impl ServerHarness {
             enforce_quota: true,
             reconfig_enabled: true,
         };
-        let core_options = CoreOptions {
-            tick_ms: 500,
-            sid: 1,
-            prepare,
-            digest_enabled: true,
-            close_session_txn: true,
-            deferred_close_session_length: None,
-            compatible_with: None,
-            max_length: MAX_LENGTH,
-            local_sessions: LocalSessions::Off,
-            read_only_after_ms: None,
-            reports: Arc::default(),
-        };
+        let core_options = CoreOptions { prepare, max_length: MAX_LENGTH, ..CoreOptions::new(500, 1) };
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         let shared = Arc::new(FrontShared::default());
         let options = FrontOptions {

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+use clap::{arg, value_parser};
 use oxkeeper_sim::{Cluster, ClusterReport, Failure, FaultLog, Scenario, shrink};
 use std::collections::BTreeSet;
 use std::process::{Command, ExitCode};
@@ -13,8 +14,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 const STEPS: usize = 4_000;
-const USAGE: &str = "oxkeeper-sim [--seeds COUNT] [--from SEED] [--steps STEPS] [--without \
-                     NUMBER,...] [--clients COUNT]";
 
 #[derive(Clone)]
 struct Options {
@@ -58,36 +57,29 @@ impl Options {
     }
 }
 
-fn parse_options(arguments: impl Iterator<Item = String>) -> Option<Options> {
-    let mut options = Options {
-        from: 1,
-        seeds: 1000,
-        steps: STEPS,
-        skipped_faults: BTreeSet::new(),
-        clients: Scenario::new(0).clients,
-        is_worker: false,
-    };
+fn parse_options() -> Options {
+    let matches = clap::Command::new("oxkeeper-sim")
+        .args_override_self(true)
+        .args([
+            arg!(--seeds <COUNT> "How many seeds to run").value_parser(value_parser!(u64)),
+            arg!(--from <SEED> "The first seed").value_parser(value_parser!(u64)),
+            arg!(--steps <STEPS> "The length of each run").value_parser(value_parser!(usize)),
+            arg!(--clients <COUNT> "The number of clients").value_parser(value_parser!(usize)),
+            arg!(--without <NUMBERS> "The faults to skip")
+                .value_parser(value_parser!(usize))
+                .value_delimiter(','),
+            arg!(--worker).hide(true),
+        ])
+        .get_matches();
 
-    let mut arguments = arguments;
-    while let Some(argument) = arguments.next() {
-        if argument == "--worker" {
-            options.is_worker = true;
-            continue;
-        }
-        let value = arguments.next()?;
-        match argument.as_str() {
-            "--seeds" => options.seeds = value.parse().ok()?,
-            "--from" => options.from = value.parse().ok()?,
-            "--steps" => options.steps = value.parse().ok()?,
-            "--clients" => options.clients = value.parse().ok()?,
-            "--without" => {
-                options.skipped_faults =
-                    value.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?
-            }
-            _ => return None,
-        }
+    Options {
+        from: *matches.get_one("from").unwrap_or(&1),
+        seeds: *matches.get_one("seeds").unwrap_or(&1000),
+        steps: *matches.get_one("steps").unwrap_or(&STEPS),
+        skipped_faults: matches.get_many("without").unwrap_or_default().copied().collect(),
+        clients: *matches.get_one("clients").unwrap_or(&Scenario::new(0).clients),
+        is_worker: matches.get_flag("worker"),
     }
-    Some(options)
 }
 
 /// The report of a worker, one item a line: `row <name> <number>`, `stuck <seed>`,
@@ -309,10 +301,7 @@ fn print_counts(sum: &WorkerReport) {
 
 fn main() -> ExitCode {
     oxkeeper_tree::enable_plan_verification();
-    let Some(options) = parse_options(std::env::args().skip(1)) else {
-        eprintln!("usage: {USAGE}");
-        return ExitCode::from(2);
-    };
+    let options = parse_options();
     if options.is_worker {
         run_seeds(&options);
         return ExitCode::SUCCESS;

@@ -10,7 +10,7 @@ use oxkeeper_ledger::{
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
-use oxkeeper_replica::core::{CoreOptions, LocalSessions, SliceLimits};
+use oxkeeper_replica::core::{CoreOptions, SliceLimits};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::ConnId;
 use oxkeeper_store::disk::sim::SimDisk;
@@ -220,22 +220,9 @@ pub(crate) fn draw_slices(seed: u64) -> SliceLimits {
 
 pub(crate) fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
     CoreOptions {
-        tick_ms,
-        sid,
-        prepare: PrepareOptions {
-            extended_types: true,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
-        close_session_txn: true,
-        deferred_close_session_length: None,
-        compatible_with: None,
+        prepare: PrepareOptions { extended_types: true, ..PrepareOptions::default() },
         max_length: MAX_LENGTH,
-        local_sessions: LocalSessions::Off,
-        read_only_after_ms: None,
-        reports: Arc::default(),
+        ..CoreOptions::new(tick_ms, sid)
     }
 }
 

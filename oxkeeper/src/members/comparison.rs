@@ -8,8 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct Difference {
     pub text: String,
-    /// The server that only one of them lists, and whether it is an observer.
-    pub unlisted: Option<(Sid, bool)>,
+    pub unlisted: Option<Unlisted>,
+}
+
+/// A server that only one of two configurations lists.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Unlisted {
+    Voter(Sid),
+    Observer(Sid),
 }
 
 impl From<String> for Difference {
@@ -28,7 +34,10 @@ pub(super) fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
             (Some(local_value), Some(remote_value)) if is_same(local_value, remote_value) => {
                 continue;
             }
-            (Some(only), None) | (None, Some(only)) => Some((sid, is_observer(only))),
+            (Some(only), None) | (None, Some(only)) if is_observer(only) => {
+                Some(Unlisted::Observer(sid))
+            }
+            (Some(_), None) | (None, Some(_)) => Some(Unlisted::Voter(sid)),
             _ => None,
         };
         let text = format!(

@@ -47,6 +47,26 @@ pub struct CoreOptions {
     pub reports: Arc<SessionReportCounter>,
 }
 
+impl CoreOptions {
+    /// Returns ZooKeeper's defaults, for tests and tools. The server reads every option from its
+    /// configuration.
+    pub fn new(tick_ms: u64, sid: u8) -> Self {
+        Self {
+            tick_ms,
+            sid,
+            prepare: PrepareOptions::default(),
+            digest_enabled: true,
+            close_session_txn: true,
+            compatible_with: None,
+            max_length: 1 << 20,
+            deferred_close_session_length: None,
+            local_sessions: LocalSessions::Off,
+            read_only_after_ms: None,
+            reports: Arc::default(),
+        }
+    }
+}
+
 /// Whether new sessions are local: known to the server of the client only, and opened and closed
 /// without a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

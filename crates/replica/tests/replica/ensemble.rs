@@ -14,7 +14,6 @@ use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, Sl
 use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
-use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::SessionReportCounter;
 use oxkeeper_tree::{Tree, TreeOptions};
@@ -580,22 +579,9 @@ fn member(
     peer_options.tick_ms = TICK_MS;
     peer_options.sync_limit = 100;
     let mut options = CoreOptions {
-        tick_ms: TICK_MS,
-        sid: at as u8 + 1,
-        prepare: PrepareOptions {
-            extended_types: false,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
-        close_session_txn: true,
-        deferred_close_session_length: None,
-        compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions,
-        read_only_after_ms: None,
-        reports: Arc::default(),
+        ..CoreOptions::new(TICK_MS, at as u8 + 1)
     };
     change(&mut options, &mut peer_options);
     let extended_types = options.prepare.extended_types;

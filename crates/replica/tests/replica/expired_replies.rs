@@ -4,9 +4,8 @@
 use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
 use oxkeeper_replica::inbox::Item;
-use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::packet::{self, LearnerInfo, PROTOCOL_VERSION, RequestData, RequestEncoder};
@@ -34,24 +33,7 @@ impl Leader {
     /// Creates server 3 as the leader of the smallest possible majority. Each follower's link has
     /// the number of its server.
     fn with_followers(followers: &[Sid]) -> Self {
-        let options = CoreOptions {
-            tick_ms: 1000,
-            sid: 3,
-            prepare: PrepareOptions {
-                extended_types: false,
-                emulate_353_ttl: false,
-                enforce_quota: false,
-                reconfig_enabled: false,
-            },
-            digest_enabled: true,
-            close_session_txn: true,
-            deferred_close_session_length: None,
-            compatible_with: None,
-            max_length: 1 << 20,
-            local_sessions: LocalSessions::Off,
-            read_only_after_ms: None,
-            reports: Arc::default(),
-        };
+        let options = CoreOptions::new(1000, 3);
         let (tree, now) = (
             Tree::new(TreeOptions::default()),
             Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 },

@@ -8,7 +8,6 @@ use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
 use oxkeeper_replica::inbox::{Item, Service};
-use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now, Write};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::{Config, DurableState, Peer, PeerOptions, PeerStep, Sid};
@@ -18,24 +17,7 @@ const CONNECTION: ConnId = ConnId { front: 0, slot: 0, generation: 0 };
 const OTHER: ConnId = ConnId { front: 0, slot: 1, generation: 0 };
 
 fn options(local_sessions: LocalSessions, read_only_after_ms: Option<u64>) -> CoreOptions {
-    CoreOptions {
-        tick_ms: 1000,
-        sid: 1,
-        prepare: PrepareOptions {
-            extended_types: false,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
-        close_session_txn: true,
-        deferred_close_session_length: None,
-        compatible_with: None,
-        max_length: 1 << 20,
-        local_sessions,
-        read_only_after_ms,
-        reports: Arc::default(),
-    }
+    CoreOptions { local_sessions, read_only_after_ms, ..CoreOptions::new(1000, 1) }
 }
 
 struct World {

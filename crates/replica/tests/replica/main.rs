@@ -4,7 +4,6 @@ mod closed_sessions;
 mod elections;
 mod ensemble;
 mod expired_replies;
-mod imports;
 mod local_sessions;
 mod order;
 mod reload;

@@ -12,7 +12,7 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid, perms};
 use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
 use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions, Sizes};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
@@ -229,22 +229,9 @@ impl World {
 
 fn options() -> CoreOptions {
     CoreOptions {
-        tick_ms: 1000,
-        sid: 1,
-        prepare: PrepareOptions {
-            extended_types: true,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
-        close_session_txn: true,
-        deferred_close_session_length: None,
-        compatible_with: None,
+        prepare: PrepareOptions { extended_types: true, ..PrepareOptions::default() },
         max_length: MAX_LENGTH,
-        local_sessions: LocalSessions::Off,
-        read_only_after_ms: None,
-        reports: Arc::default(),
+        ..CoreOptions::new(1000, 1)
     }
 }
 

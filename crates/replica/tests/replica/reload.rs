@@ -13,7 +13,6 @@ use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
-use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::reload::{
     Busy, Connection, ExportedRead, FormatError, Paths, Serving, State, TrackedSession, adopt,
     export,
@@ -199,24 +198,7 @@ impl Server {
 
     fn start(now: Now, tree: Tree, fronts: u16, local_sessions: LocalSessions) -> Self {
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
-        let options = CoreOptions {
-            tick_ms: TICK_MS,
-            sid: 1,
-            prepare: PrepareOptions {
-                extended_types: false,
-                emulate_353_ttl: false,
-                enforce_quota: false,
-                reconfig_enabled: false,
-            },
-            digest_enabled: true,
-            close_session_txn: true,
-            deferred_close_session_length: None,
-            compatible_with: None,
-            max_length: 1 << 20,
-            local_sessions,
-            read_only_after_ms: None,
-            reports: Arc::default(),
-        };
+        let options = CoreOptions { local_sessions, ..CoreOptions::new(TICK_MS, 1) };
         let front_options = FrontOptions {
             tick_ms: TICK_MS,
             min_session_timeout_ms: 1000,

@@ -3,7 +3,7 @@
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_proto::{SessionId, Zxid};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
@@ -13,22 +13,8 @@ use std::sync::Arc;
 /// begins at the same value.
 fn restart_and_open_session(tree: &mut Tree, wall_ms: i64) -> SessionId {
     let options = CoreOptions {
-        tick_ms: 2000,
-        sid: 1,
-        prepare: PrepareOptions {
-            extended_types: true,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
-        close_session_txn: true,
-        deferred_close_session_length: None,
-        compatible_with: None,
-        max_length: 1 << 20,
-        local_sessions: LocalSessions::Off,
-        read_only_after_ms: None,
-        reports: Arc::default(),
+        prepare: PrepareOptions { extended_types: true, ..PrepareOptions::default() },
+        ..CoreOptions::new(2000, 1)
     };
     let now = Now { mono_ms: 86_400_012, wall_ms };
     let schemes =

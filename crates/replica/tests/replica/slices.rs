@@ -10,7 +10,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::{OpCode, Record as _, SessionId};
 use oxkeeper_replica::apply::apply;
 use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, SliceLimits};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, Output, SliceLimits};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now, Write};
@@ -39,22 +39,10 @@ struct Server {
 
 fn options(close_session_txn: bool) -> CoreOptions {
     CoreOptions {
-        tick_ms: 1000,
-        sid: 1,
-        prepare: PrepareOptions {
-            extended_types: true,
-            emulate_353_ttl: false,
-            enforce_quota: false,
-            reconfig_enabled: false,
-        },
-        digest_enabled: true,
+        prepare: PrepareOptions { extended_types: true, ..PrepareOptions::default() },
         close_session_txn,
-        deferred_close_session_length: None,
-        compatible_with: None,
         max_length: MAX_LENGTH,
-        local_sessions: LocalSessions::Off,
-        read_only_after_ms: None,
-        reports: Arc::default(),
+        ..CoreOptions::new(1000, 1)
     }
 }
 

@@ -54,7 +54,8 @@ pub struct LogOptions {
     pub size_limit_bytes: Option<u64>,
     /// `forceSync`: whether [`TxnLog::sync`] fsyncs. A roll always does.
     pub force_sync: bool,
-    /// The size of the reserve file, which is removed when the disk is full; 0 for none.
+    /// The size of the reserve file, which a repair or an operator can remove to free space on a
+    /// full disk; 0 for none.
     pub reserve_bytes: u64,
 }
 

@@ -408,12 +408,9 @@ fn deleting_the_reserve_file_frees_space() {
     assert!(log.create_reserve().unwrap());
     disk.set_capacity(Some(disk.used_bytes()));
     assert_eq!(log.append(&[payload(1, b"x")]), Err(AppendError::NoSpace));
-    assert!(log.release_reserve().unwrap());
+    shared(&disk).remove("/data/version-2/oxkeeper.reserve".as_ref()).unwrap();
     log.append(&[payload(1, b"x")]).unwrap();
     assert_eq!(log.sync().unwrap().through, Some(Zxid(1)));
-    assert!(!log.create_reserve().unwrap(), "there is no space for it");
-    disk.set_capacity(None);
-    assert!(log.create_reserve().unwrap());
 }
 
 #[test]

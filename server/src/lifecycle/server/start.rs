@@ -134,7 +134,6 @@ impl Opened {
 
     /// Returns whether startup ends with a snapshot, as it does in ZooKeeper.
     fn needs_snapshot(&self) -> bool {
-        // A member's tree may hold transactions that were never committed.
         let is_member = self.services.config.ensemble.is_some();
         // A member takes no snapshot, because its tree may hold transactions that were never
         // committed. A standalone server needs none if its newest snapshot is up to date.

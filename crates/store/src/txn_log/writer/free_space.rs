@@ -61,17 +61,6 @@ impl TxnLog {
         }
         Ok(self.has_reserve)
     }
-
-    /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns
-    /// whether there was one.
-    #[cfg(feature = "sim")]
-    pub fn release_reserve(&mut self) -> io::Result<bool> {
-        if !std::mem::take(&mut self.has_reserve) {
-            return Ok(false);
-        }
-        self.disk.remove(&self.directory.join(names::RESERVE))?;
-        Ok(true)
-    }
 }
 
 fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
