@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Inline, Roff, bold, italic, roman};
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::manual::{Entry, commands, options};
+use oxkeeper_cli::shell::manual::{Entry, commands, options};
 use oxkeeper_config::table::{self, OptionRow, Scope, Status};
 use oxkeeper_monitor::version;
 use std::io;

@@ -13,7 +13,7 @@ use crate::security;
 use comparison::{Difference, Unlisted};
 use endpoints::Endpoint;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Member, Sid};

@@ -3,7 +3,7 @@
 //! file.
 
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::credentials::{self, CredentialsError};
+use oxkeeper_cli::formats::credentials::{self, CredentialsError};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::{Properties, Security};
 use std::path::Path;

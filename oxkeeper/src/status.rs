@@ -11,7 +11,7 @@ mod view;
 mod voters;
 
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 use report::Report;
 use responses::Responses;
 use split_brain::Conflict;

@@ -1,7 +1,7 @@
 //! The address of an AdminServer or a metrics port on the command line.
 
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 use std::fmt;
 
 /// `[http[s]://]host[:port][/path]`

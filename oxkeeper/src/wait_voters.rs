@@ -7,7 +7,7 @@
 use crate::url::Url;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::http;
+use oxkeeper_cli::servers::http;
 use oxkeeper_driver::{Connection, Security};
 use std::net::SocketAddr;
 use std::thread;

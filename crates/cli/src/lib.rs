@@ -4,50 +4,44 @@
 //!
 //! Scripts parse the output, so it must equal Java's. docs/reference/compatibility.md lists the
 //! differences.
+//!
+//! # Layers
+//!
+//! Each module uses only those before it, which a test enforces:
+//!
+//! 1. [`formats`]: paths, tokens, errors and file formats.
+//! 2. [`terminal`]: output, input files and signals.
+//! 3. [`servers`]: queries without a session, shared with the operator tools.
+//! 4. `session`: the connection to ZooKeeper.
+//! 5. `top`: the live view.
+//! 6. `commands`: the shell's commands.
+//! 7. [`shell`]: arguments, help, line editing and the command loop.
 
 #![forbid(unsafe_code)]
 
-pub mod address;
-mod changes;
 mod commands;
-mod console;
-pub mod credentials;
-mod editor;
-pub mod export;
-mod failure;
-mod files;
-pub mod health;
-pub mod http;
-mod initial_connect;
-mod interrupt;
-mod invocation;
-pub mod manual;
-mod membership;
-mod path;
-pub mod progress;
-pub mod query;
+pub mod formats;
+pub mod servers;
 mod session;
-mod shell;
-pub mod srvr;
-mod suggestion;
-mod text;
-mod tokens;
+pub mod shell;
+pub mod terminal;
 mod top;
 
 pub use commands::is_extension_option;
-pub use failure::Frontend;
-pub use files::sync_stdout;
-pub use text::{escape_controls, for_terminal, permissions};
+pub use formats::failure::Frontend;
+pub use formats::text::{escape_controls, for_terminal, permissions};
+pub use terminal::files::sync_stdout;
 
-use console::Console;
-use failure::Failure;
-use invocation::Invocation;
+use formats::failure::Failure;
 use session::{Session, Target};
-use shell::Shell;
+use shell::invocation::Invocation;
+use shell::{Shell, manual};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use terminal::console::Console;
+use terminal::interrupt;
 
 /// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command
 /// `version` prints `version`.

@@ -4,14 +4,17 @@
 //! Commands make the driver's calls through [`Session::call`] and [`Session::write`]. Only a call
 //! in which Java's client differs from the driver has a method here.
 
-use crate::changes::Changes;
-use crate::console::Console;
-use crate::credentials::Credentials;
-use crate::failure::{ABANDONED, CANCELLED, CallError, Failure};
-use crate::initial_connect::InitialConnect;
-use crate::interrupt;
-use crate::path;
-use crate::text;
+pub(crate) mod changes;
+pub(crate) mod initial_connect;
+
+use crate::formats::credentials::Credentials;
+use crate::formats::failure::{ABANDONED, CANCELLED, CallError, Failure};
+use crate::formats::path;
+use crate::formats::text;
+use crate::session::changes::Changes;
+use crate::session::initial_connect::InitialConnect;
+use crate::terminal::console::Console;
+use crate::terminal::interrupt;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{
     AddWatchMode, ConnectString, CreateMode, Operation, State, SubmitError, TableKind,

@@ -2,16 +2,19 @@
 //! line editor that completes commands and paths. A single command from the command line runs here,
 //! too.
 
+pub(crate) mod editor;
+pub(crate) mod invocation;
+pub mod manual;
+pub(crate) mod suggestion;
+
 use crate::commands::{self, CommonOptions, Context};
-use crate::console::Console;
-use crate::editor::LineEditor;
-use crate::failure::{EXIT_INTERRUPTED, Failure, Frontend};
-use crate::interrupt;
-use crate::manual;
+use crate::formats::failure::{EXIT_INTERRUPTED, Failure, Frontend};
+use crate::formats::text;
+use crate::formats::tokens;
 use crate::session::{Session, Target};
-use crate::suggestion;
-use crate::text;
-use crate::tokens;
+use crate::shell::editor::LineEditor;
+use crate::terminal::console::Console;
+use crate::terminal::interrupt;
 use crate::top;
 use oxkeeper_java_text::Zone;
 use std::collections::BTreeMap;

@@ -64,8 +64,8 @@ pub use secrets::{is_secret, mask_key, mask_value};
 
 use crate::four_letter::Whitelist;
 use oxkeeper_net::AddressOrder;
+use oxkeeper_replica::limits::multi_read::MultiReadLimits;
 use oxkeeper_replica::limits::rates::Rule;
-use oxkeeper_replica::multi_read_limits::MultiReadLimits;
 use rustix::fs::Access;
 
 /// A message about the configuration, to be logged when the log has started.

@@ -17,7 +17,7 @@ use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_java_text::Zone;
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::audit::AuditLine;
+use oxkeeper_replica::execution::audit::AuditLine;
 
 use crate::logging::{self, RollingFile};
 use oxkeeper_config::OperatorConfig;

@@ -10,7 +10,7 @@ use oxkeeper_admin_api::clients::{Clients, Host, Usage};
 use oxkeeper_admin_api::routes::ClientsQuery;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::request::{Identities, Now};
+use oxkeeper_replica::wire::request::{Identities, Now};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

@@ -7,32 +7,26 @@
 //! - [`core::Core`] orders writes, tracks sessions, and contains the Zab peer that elects leaders
 //!   and commits transactions.
 //!
-//! [`apply::apply`] connects them: it applies committed transactions to the tree, and puts their
+//! [`execution::apply::apply`] connects them: it applies committed transactions to the tree, and puts their
 //! events and replies into the inboxes of the fronts. The server has the threads, sockets and
-//! files, and implements [`effects::Effects`].
+//! files, and implements [`core::effects::Effects`].
+//!
+//! # Layers
+//!
+//! Each module uses only those before it, which a test enforces:
+//!
+//! 1. [`wire`]: decodes requests, and encodes replies and the handoff of a reload.
+//! 2. [`limits`]: budgets, rate limits, metering and flow control.
+//! 3. [`execution`]: reads, and the checks and effects of writes, on a tree.
+//! 4. [`core`]: the order of writes, and sessions.
+//! 5. [`front`]: the connections of one reactor.
+//! 6. [`reload`]: exports and imports the core and all fronts.
 
 #![forbid(unsafe_code)]
 
-pub mod apply;
-pub mod audit;
-pub mod clickhouse;
-pub mod commits;
 pub mod core;
-pub mod effects;
-pub mod flow;
-pub mod frame;
+pub mod execution;
 pub mod front;
-mod handoff;
-pub mod inbox;
-pub mod java_address;
 pub mod limits;
-pub mod meter;
-pub mod multi_read_limits;
-mod overlay;
-pub mod prepare;
-pub mod read;
-mod rejections;
 pub mod reload;
-pub mod request;
-pub mod sessions;
-mod txn_match;
+pub mod wire;

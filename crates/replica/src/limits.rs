@@ -7,7 +7,10 @@
 //! are those from [`MIN_HEAVY_BYTES`]; exceeding their budget only pauses reading.
 
 pub(crate) mod budget;
+pub mod flow;
 pub(crate) mod large_requests;
+pub mod meter;
+pub mod multi_read;
 pub mod rates;
 
 pub use budget::{Budget, Pressure};

@@ -11,16 +11,16 @@
 //! The caller transfers the sockets and handles the files. `docs/internals/reload.md` has the
 //! invariants.
 
-pub use crate::handoff::{
+pub use crate::wire::handoff::{
     Busy, Connection, ExportedRead, FormatError, Paths, PauseLimit, Serving, State, TrackedSession,
     VERSION, supports_version,
 };
 
-use crate::apply::{Commit, Outcome, apply};
 use crate::core::Core;
+use crate::execution::apply::{Commit, Outcome, apply};
+use crate::execution::inbox::FrontShared;
 use crate::front::Front;
-use crate::inbox::FrontShared;
-use crate::request::{ConnId, Now};
+use crate::wire::request::{ConnId, Now};
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::{SessionId, Zxid, path};
 use oxkeeper_tree::Tree;

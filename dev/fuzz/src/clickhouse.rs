@@ -3,8 +3,8 @@
 use crate::{MAX_LENGTH, RECORD_FACTOR, assert_bounded_memory};
 use oxkeeper_proto::clickhouse::{FLAGS_PATH, FilteredListRequest};
 use oxkeeper_proto::{OpCode, Reader, Record, Write};
-use oxkeeper_replica::read::decode_multi_read;
-use oxkeeper_replica::request::KeeperWrite;
+use oxkeeper_replica::wire::keeper_read::decode_multi_read;
+use oxkeeper_replica::wire::request::KeeperWrite;
 
 /// The bit of a control byte that lets a connection read the flags before its frame.
 pub const READS_FLAGS: u8 = 0x10;

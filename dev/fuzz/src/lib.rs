@@ -30,13 +30,13 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
-use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::clickhouse::KeeperExtensions;
+use oxkeeper_replica::execution::apply::{Commit, apply};
+use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
 use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
-use oxkeeper_replica::inbox::FrontShared;
-use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::{Now, read_multi};
+use oxkeeper_replica::execution::inbox::FrontShared;
+use oxkeeper_replica::execution::prepare::PrepareOptions;
+use oxkeeper_replica::wire::request::{Now, read_multi};
 use oxkeeper_store::format::log as log_format;
 use oxkeeper_store::{OpenOptions, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};

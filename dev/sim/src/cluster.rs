@@ -61,7 +61,7 @@ use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{OpCode, Reader, Record as _, Zxid};
 use oxkeeper_replica::core::{Input, LocalSessions};
 use oxkeeper_replica::front::Flow;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::{DiskRef, OpenOptions};

@@ -21,13 +21,13 @@ use oxkeeper_ledger::{
 };
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Standing, Zxid};
-use oxkeeper_replica::apply::{Commit, Outcome, apply};
+use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, SliceLimits};
-use oxkeeper_replica::effects::Effects;
+use oxkeeper_replica::execution::apply::{Commit, Outcome, apply};
+use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
-use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::reload::State;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, EpochError, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{ReapCursor, ShrinkCursor, Tree};
 use oxkeeper_zab::{

@@ -4,9 +4,9 @@
 //! All decisions come from a random stream of their own, so other runs are not affected.
 
 use crate::random::Random;
-use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_replica::limits::Budget;
 use oxkeeper_replica::limits::Limits;
+use oxkeeper_replica::limits::flow::SLICE_US;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::cell::Cell;
 use std::net::Ipv4Addr;

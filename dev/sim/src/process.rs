@@ -14,13 +14,13 @@ use crate::server_parts::{
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::commits::Commits;
+use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, Input, SliceLimits};
-use oxkeeper_replica::effects::Effects;
+use oxkeeper_replica::execution::apply::{Commit, apply};
+use oxkeeper_replica::execution::commits::Commits;
+use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
-use oxkeeper_replica::inbox::{Item, Service};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::ZeroAhead;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store, TxnLog};
 use oxkeeper_tree::Tree;

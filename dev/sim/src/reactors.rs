@@ -5,12 +5,14 @@ use crate::server_parts::MAX_LENGTH;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
-use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount, Retained, SendAttempt};
-use oxkeeper_replica::frame::SharedPart;
+use oxkeeper_replica::execution::inbox::{FrontShared, Item};
 use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
-use oxkeeper_replica::inbox::{FrontShared, Item};
+use oxkeeper_replica::limits::flow::{
+    Action, Eviction, Output, OutputAccount, Retained, SendAttempt,
+};
 use oxkeeper_replica::reload::{self, State};
-use oxkeeper_replica::request::{ConnId, Now};
+use oxkeeper_replica::wire::frame::SharedPart;
+use oxkeeper_replica::wire::request::{ConnId, Now};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Leases, Tail};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -350,7 +352,8 @@ impl Reactors {
         core: &mut oxkeeper_replica::core::Core,
         is_enabled: bool,
     ) {
-        let extensions = Arc::new(oxkeeper_replica::clickhouse::KeeperExtensions::new(is_enabled));
+        let extensions =
+            Arc::new(oxkeeper_replica::wire::clickhouse::KeeperExtensions::new(is_enabled));
         for reactor in &mut self.all {
             reactor.front.set_keeper_extensions(extensions.clone());
         }

@@ -11,8 +11,8 @@ use oxkeeper_ledger::{
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, SliceLimits};
-use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::execution::prepare::PrepareOptions;
+use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};

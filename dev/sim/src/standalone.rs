@@ -13,7 +13,7 @@ use crate::server_parts::{ExitReason, draw_slices};
 use crate::torn_checksum::is_torn_checksum;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Flow;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_tree::{Tree, TreeOptions};

@@ -34,10 +34,10 @@ const MEASURED: &[&str] = &[
     "crates/store/src/",
     "crates/ledger/src/",
     "crates/replica/src/front/",
-    "crates/replica/src/read.rs",
-    "crates/replica/src/inbox.rs",
+    "crates/replica/src/execution/read.rs",
+    "crates/replica/src/execution/inbox.rs",
     "crates/replica/src/limits.rs",
-    "crates/replica/src/frame.rs",
+    "crates/replica/src/wire/frame.rs",
 ];
 
 /// The simulator's disk is a test tool.

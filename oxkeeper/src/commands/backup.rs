@@ -6,7 +6,7 @@ use crate::locate::{self, directories_of};
 use crate::{download, point_in_time};
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::progress::Progress;
+use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_datadir::{Calendar as _, backup, restore};
 use oxkeeper_store::Directories;
 use std::io::{self, Write};

@@ -266,7 +266,7 @@ pub(crate) fn suggestion(arguments: &[String]) -> Option<String> {
         argument.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(argument).exists()
     };
     let is_cli_command = |name: &String| {
-        oxkeeper_cli::manual::commands().iter().any(|command| command.name == *name)
+        oxkeeper_cli::shell::manual::commands().iter().any(|command| command.name == *name)
     };
     let with_cli = || {
         let quoted: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();

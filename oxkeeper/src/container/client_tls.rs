@@ -1,6 +1,6 @@
 //! Lets the tools in a container connect to a secure client port with the server's own certificate.
 
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{PartialConfig, PortSource};
 use oxkeeper_driver::Properties;
 use std::net::IpAddr;

@@ -7,8 +7,8 @@ use super::{
 use crate::locate::{self, StatusTarget};
 use crate::{java, security, to_exit_code};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::query;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::query;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_driver::Properties;
 use std::path::Path;
@@ -95,7 +95,7 @@ fn status(file: &Path) -> Result<u8, Failure> {
     let server = Address { host, port };
     let response =
         query::send_command(&server, "srvr", java::FOUR_LETTER_TIMEOUT).unwrap_or_default();
-    match oxkeeper_cli::srvr::Srvr(&response).mode() {
+    match oxkeeper_cli::servers::srvr::Srvr(&response).mode() {
         Some(mode) => {
             say!("Mode: {mode}");
             Ok(0)

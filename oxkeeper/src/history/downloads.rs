@@ -9,7 +9,7 @@ use crate::point_in_time;
 use clap::ArgMatches;
 use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::progress::Progress;
+use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_datadir::archive::{self, Entry, Exempt};
 use oxkeeper_datadir::restore::SnapshotFile;
 use oxkeeper_history::{Bound, Budget, History, Point, Source};

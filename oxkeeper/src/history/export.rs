@@ -5,7 +5,7 @@ use crate::calendar::LocalZone;
 use crate::output;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::export;
+use oxkeeper_cli::formats::export;
 use oxkeeper_history::{Data, Export, Kind};
 use std::io::Write as _;
 

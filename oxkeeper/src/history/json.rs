@@ -4,7 +4,7 @@
 
 use super::{Printer, masked};
 use crate::calendar::LocalZone;
-use oxkeeper_cli::{escape_controls, export};
+use oxkeeper_cli::{escape_controls, formats::export};
 use oxkeeper_history::{
     Action, Cause, Client, CloseReason, Data, Entry, Event, Gap, Kind, Line, SessionActivity,
     SessionLogEntry, TxnPosition, difference,

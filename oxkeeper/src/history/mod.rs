@@ -14,7 +14,7 @@ use clap::ArgMatches;
 use downloads::Downloads;
 use location::Location;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::progress::Progress;
+use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
     Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Point, Query, Scope, TxnPosition,

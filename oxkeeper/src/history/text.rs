@@ -4,7 +4,7 @@
 use super::{Printer, masked};
 use crate::calendar::LocalZone;
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
-use oxkeeper_cli::{export, permissions};
+use oxkeeper_cli::{formats::export, permissions};
 use oxkeeper_history::{
     Action, Client, CloseReason, Data, Entry, Event, Kind, Line, SessionActivity, SessionLogEntry,
     TxnPosition, Value, difference,

@@ -2,8 +2,8 @@
 //! and TLS-only members, so the TLS settings belong to the port.
 
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::query;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::query;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, HostPort, Member, Sid};

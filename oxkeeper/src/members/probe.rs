@@ -7,8 +7,8 @@
 use super::endpoints::Endpoint;
 use crate::preflight::release::Build;
 use oxkeeper_admin_api::health::Health;
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::srvr::Srvr;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::srvr::Srvr;
 use oxkeeper_driver::Builder;
 use oxkeeper_zab::{Config, Member, MemberAddress};
 use std::collections::BTreeMap;

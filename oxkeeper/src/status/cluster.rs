@@ -3,8 +3,8 @@
 use super::responses::Responses;
 use super::view::{self, Membership, ServerLine};
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::srvr::Srvr;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::srvr::Srvr;
 use std::net::IpAddr;
 use std::time::Duration;
 

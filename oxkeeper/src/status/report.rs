@@ -4,8 +4,8 @@ use super::responses::{Responses, State};
 use super::split_brain::Conflict;
 use super::table;
 use super::voters::{FaultTolerance, Standing, Voters};
-use oxkeeper_cli::health::{self, Health};
-use oxkeeper_cli::srvr::Srvr;
+use oxkeeper_cli::servers::health::{self, Health};
+use oxkeeper_cli::servers::srvr::Srvr;
 use serde_json::{Value, json};
 
 /// Scripts rely on the first two columns.

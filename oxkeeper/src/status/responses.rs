@@ -2,9 +2,9 @@
 
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::query::send_command;
-use oxkeeper_cli::srvr::Srvr;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::query::send_command;
+use oxkeeper_cli::servers::srvr::Srvr;
 use std::thread;
 use std::time::Duration;
 

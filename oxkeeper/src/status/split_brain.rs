@@ -275,7 +275,7 @@ impl<'a> Servers<'a> {
 mod tests {
     use super::Role::{Leader, Learner, Standalone};
     use super::*;
-    use oxkeeper_cli::address::Address;
+    use oxkeeper_cli::servers::address::Address;
 
     const THREE: &str = "1=a:2888 2=b:2888 3=c:2888";
     const OTHER_THREE: &str = "3=c:2888 4=d:2888 5=e:2888";

@@ -4,8 +4,8 @@
 
 use crate::members::probe;
 use oxkeeper_admin_api::health::{self, Health};
-use oxkeeper_cli::address::Address;
-use oxkeeper_cli::srvr::Srvr;
+use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::Kind;
 use oxkeeper_zab::Member;

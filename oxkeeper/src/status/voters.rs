@@ -6,7 +6,7 @@ use super::responses::Responses;
 use super::{cluster, view};
 use crate::electorate::Electorate;
 use oxkeeper_admin_api::health::{Health, Member, Quorum};
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 use oxkeeper_monitor::health::Kind;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -312,7 +312,8 @@ fn a_restore_aborts_a_stalled_download() {
     }
     let connect = || TcpStream::connect(&admin).unwrap();
     let path = "/commands/snapshot?persist=false";
-    let mut stalled = oxkeeper_cli::http::get(connect(), &admin, path, Some("ip")).unwrap();
+    let mut stalled =
+        oxkeeper_cli::servers::http::get(connect(), &admin, path, Some("ip")).unwrap();
     let mut restore = connect();
     let head = "POST /commands/restore HTTP/1.0\r\nAuthorization: ip\r\nContent-Length";
     write!(restore, "{head}: {}\r\n\r\n", small.len()).unwrap();

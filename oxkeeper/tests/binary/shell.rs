@@ -54,7 +54,7 @@ impl Fixture {
 #[test]
 fn every_command_prints_its_help_instead_of_running() {
     let mut fixture = Fixture::new();
-    let commands = oxkeeper_cli::manual::commands();
+    let commands = oxkeeper_cli::shell::manual::commands();
     let script: String =
         commands.iter().map(|it| format!("{0} --help\nhelp {0}\n", it.name)).collect();
     fixture.write("stdin", script.as_bytes());
@@ -71,7 +71,7 @@ fn every_command_prints_its_help_instead_of_running() {
 fn overview_describes_every_command() {
     let fixture = Fixture::new();
     let overview = fixture.run("cli --help", 0);
-    for command in oxkeeper_cli::manual::commands() {
+    for command in oxkeeper_cli::shell::manual::commands() {
         let start = format!("\t{} ", command.name);
         let line = overview.lines().find(|line| line.starts_with(&start)).expect(&start);
         assert!(line.ends_with(&command.about), "{line}");

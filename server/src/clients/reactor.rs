@@ -51,7 +51,7 @@ use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, FrontStats, Sizes};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use ready::ReadyQueues;
 use std::collections::VecDeque;
 use std::io::{self, Read};

@@ -13,7 +13,7 @@ use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{DiskRef, LogHandoff, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree};

@@ -9,7 +9,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_kernel::return_freed_memory;
 use oxkeeper_ledger::trim_interval_bytes;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 
 /// The approximate size of the batches in which a learner applies the transactions of a DIFF.
 const BATCH_BYTES: u64 = 4 << 20;

@@ -26,7 +26,7 @@ use oxkeeper_monitor::metrics::{Batch, Counter, LifetimeCounter, Recorder, Stage
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::store::ReplaySize;
 use oxkeeper_store::txn_log::ZeroAhead;
 use oxkeeper_zab::ConfigStep;

@@ -32,12 +32,12 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::metrics::{Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
-use oxkeeper_replica::commits::Commits;
+use oxkeeper_replica::core::effects::Effects as _;
 use oxkeeper_replica::core::{Core, Input, SliceLimits};
-use oxkeeper_replica::effects::Effects as _;
-use oxkeeper_replica::inbox::{FrontShared, Service};
-use oxkeeper_replica::meter::namespace;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::execution::commits::Commits;
+use oxkeeper_replica::execution::inbox::{FrontShared, Service};
+use oxkeeper_replica::limits::meter::namespace;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Config, PacketKind, Role};
 use std::ops::{Deref, DerefMut};
@@ -614,7 +614,7 @@ mod tests {
     use oxkeeper_monitor::metrics::{Counter, Metrics};
     use oxkeeper_net::Wakeup;
     use oxkeeper_net::mio::Poll;
-    use oxkeeper_replica::request::ConnId;
+    use oxkeeper_replica::wire::request::ConnId;
     use std::path::Path;
 
     /// Returns the dispatcher of a standalone server without threads.

@@ -5,7 +5,7 @@ use crate::observation::ensemble_metrics::record_proposal;
 use bytes::Bytes;
 use oxkeeper_monitor::metrics::Recorder;
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::LogFlush;
 use oxkeeper_zab::{ConfigStep, DiskStep};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -13,7 +13,7 @@ use crate::system::pause_detector::PauseDetector;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::ReapCursor;
 use std::sync::Arc;
 use std::thread::JoinHandle;

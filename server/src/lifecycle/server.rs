@@ -36,7 +36,7 @@ use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::service_manager::Notifier;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Core;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Member, Tail};
 use std::sync::{Arc, mpsc};

@@ -30,9 +30,9 @@ use oxkeeper_kernel::huge_pages;
 use oxkeeper_ledger::Ledger;
 use oxkeeper_net::mio::Poll;
 use oxkeeper_net::{Queue, Wakeup};
+use oxkeeper_replica::execution::inbox::FrontShared;
 use oxkeeper_replica::front::FrontOptions;
-use oxkeeper_replica::inbox::FrontShared;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::Member;
 use std::sync::{Arc, Weak, mpsc};
 

@@ -6,8 +6,10 @@
 use oxkeeper_ledger::MismatchLog;
 use oxkeeper_monitor::metrics::{Counter, Recorder, Summary, SummarySet};
 use oxkeeper_proto::{EventType, SessionId, Zxid};
-use oxkeeper_replica::apply::Commit;
-use oxkeeper_replica::meter::{Meter, NamespaceBytes, PathSampler, PathUse, STAT_BYTES, namespace};
+use oxkeeper_replica::execution::apply::Commit;
+use oxkeeper_replica::limits::meter::{
+    Meter, NamespaceBytes, PathSampler, PathUse, STAT_BYTES, namespace,
+};
 
 /// Records transactions while they are applied. Used under the tree's lock.
 pub(crate) struct ApplyRecorder {

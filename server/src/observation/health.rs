@@ -31,7 +31,7 @@ use oxkeeper_monitor::health::{
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PacketKind, Peer, Role, Sid};
 use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};

@@ -5,7 +5,7 @@ use crate::system::clock;
 use log::warn;
 use oxkeeper_monitor::metrics::{Counter, CounterSet, Metrics, Recorder, Summary};
 use oxkeeper_replica::core::{Core, CoreCounts};
-use oxkeeper_replica::meter::namespace;
+use oxkeeper_replica::limits::meter::namespace;
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
 /// The clock is read again only after a batch with more inputs than this. A smaller batch finishes

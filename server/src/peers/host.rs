@@ -3,7 +3,7 @@
 
 use oxkeeper_net::mio::Token;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 
 /// The token of a thread's waker.
 pub(super) const WAKE: Token = Token(usize::MAX);

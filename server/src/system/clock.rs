@@ -1,7 +1,7 @@
 //! Reads the monotonic and wall clocks. A clock read is a noticeable part of a request's cost, so a
 //! thread reads both when it wakes, and afterwards derives wall time from the monotonic clock.
 
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::time::{SystemTime, UNIX_EPOCH};
 

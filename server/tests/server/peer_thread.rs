@@ -6,7 +6,7 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server::peers::host::Host;
 use oxkeeper_server::peers::peer_thread::{PeerSockets, Peers};
 use oxkeeper_server::peers::quorum::links::{Links, Task};

@@ -1,10 +1,10 @@
 //! Commands for ACLs and identities: `getAcl`, `setAcl`, `addauth` and `whoami`.
 
 use super::{Arguments, Context, walk};
-use crate::export::acl_json;
-use crate::failure::{CallError, Failure};
-use crate::interrupt;
-use crate::text;
+use crate::formats::export::acl_json;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::text;
+use crate::terminal::interrupt;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use serde_json::json;
 

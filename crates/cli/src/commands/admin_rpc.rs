@@ -2,7 +2,7 @@
 //! `disconnect` and `endsession`. Also has the table formatting that these commands share.
 
 use super::Context;
-use crate::failure::{CallError, Failure};
+use crate::formats::failure::{CallError, Failure};
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Connection};
 use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
 use oxkeeper_base::duration;

@@ -1,10 +1,10 @@
 //! Commands for the configuration of the ensemble: `config` and `reconfig`.
 
 use super::{Arguments, Context};
-use crate::failure::Failure;
-use crate::files;
-use crate::membership;
-use crate::text;
+use crate::formats::failure::Failure;
+use crate::formats::membership;
+use crate::formats::text;
+use crate::terminal::files;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::path::CONFIG;
 use serde_json::json;

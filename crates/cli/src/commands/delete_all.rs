@@ -1,11 +1,11 @@
 //! Deletes subtrees, and counts the deleted znodes for the report after a signal.
 
 use super::{Arguments, Context, walk};
-use crate::failure::{CallError, Failure, Frontend};
-use crate::interrupt;
-use crate::path;
+use crate::formats::failure::{CallError, Failure, Frontend};
+use crate::formats::path;
+use crate::formats::text;
 use crate::session::{ANY_VERSION, CallResult, Session};
-use crate::text;
+use crate::terminal::interrupt;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{MultiOp, Operation, wire_text};

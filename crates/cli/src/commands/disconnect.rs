@@ -3,8 +3,8 @@
 
 use super::admin_rpc::{self, client_cells, format_duration, table};
 use super::{Arguments, Context};
-use crate::failure::Failure;
-use crate::interrupt;
+use crate::formats::failure::Failure;
+use crate::terminal::interrupt;
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, ClosedConnections, HasEnded};
 use oxkeeper_admin_api::to_value;
 use serde::de::DeserializeOwned;

@@ -4,8 +4,8 @@ use super::admin_rpc::format_cell;
 use super::scan::{Scan, parse_depth};
 use super::walk::Znode;
 use super::{Arguments, Context};
-use crate::failure::Failure;
-use crate::interrupt;
+use crate::formats::failure::Failure;
+use crate::terminal::interrupt;
 use serde_json::json;
 use std::cmp::Reverse;
 

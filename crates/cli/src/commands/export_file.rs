@@ -1,11 +1,11 @@
-//! Reads the exports that [`crate::export`] writes. Editors and formatters may change the file: a
+//! Reads the exports that [`crate::formats::export`] writes. Editors and formatters may change the file: a
 //! byte order mark, UTF-16 and other line breaks are accepted.
 
 use super::json_objects::{MAX_OBJECT_BYTES, Objects, ReadError};
-use crate::export::{FORMAT, FORMAT_VERSION, Kind, Node};
-use crate::failure::Failure;
-use crate::path::{self, PathError};
-use crate::text;
+use crate::formats::export::{FORMAT, FORMAT_VERSION, Kind, Node};
+use crate::formats::failure::Failure;
+use crate::formats::path::{self, PathError};
+use crate::formats::text;
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
@@ -174,7 +174,7 @@ pub(super) fn read_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::export::{end, header};
+    use crate::formats::export::{end, header};
     use fastrand::Rng;
     use std::io;
 

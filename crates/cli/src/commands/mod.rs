@@ -25,9 +25,9 @@ mod who;
 mod window;
 mod write;
 
-use crate::console::Console;
-use crate::failure::{Failure, Frontend};
+use crate::formats::failure::{Failure, Frontend};
 use crate::session::{Session, Target};
+use crate::terminal::console::Console;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable, ParseError, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::records::Stat;
@@ -62,7 +62,7 @@ impl Context<'_> {
 
     /// Formats a Stat as lines.
     fn stat_text(&self, stat: &Stat) -> String {
-        crate::text::stat(stat, self.zone)
+        crate::formats::text::stat(stat, self.zone)
     }
 
     /// Formats a Stat as JSON. Zxids and session ids are hexadecimal text, and times are there both
@@ -453,7 +453,7 @@ mod tests {
             ("import -z --help", "import -z", false, true),
             ("nonsense --help", "nonsense --help", false, false),
         ] {
-            let mut tokens = crate::tokens::split(line);
+            let mut tokens = crate::formats::tokens::split(line);
             assert_eq!(
                 CommonOptions::take(&mut tokens),
                 CommonOptions { is_json, wants_help },
@@ -466,7 +466,7 @@ mod tests {
     #[test]
     fn examples_are_valid_invocations() {
         for command in ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS) {
-            let mut tokens = crate::tokens::split(command.example);
+            let mut tokens = crate::formats::tokens::split(command.example);
             command.take_switches(&mut tokens).expect(command.example);
             let operands = command.options.parse(&tokens).expect(command.example).operands;
             assert_eq!(operands[0], command.name);

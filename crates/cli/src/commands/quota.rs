@@ -3,10 +3,10 @@
 //! update the usage.
 
 use super::{Arguments, Context, walk};
-use crate::failure::{CallError, Failure};
-use crate::path;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::path;
+use crate::formats::text;
 use crate::session::{ANY_VERSION, CallResult, NO_TTL, Session};
-use crate::text;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_proto::ErrorCode;

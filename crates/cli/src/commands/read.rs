@@ -2,10 +2,10 @@
 //! and `version`.
 
 use super::{Arguments, Context, walk};
-use crate::export::data_json_field;
-use crate::failure::{CallError, Failure};
+use crate::formats::export::data_json_field;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::text;
 use crate::session::sort;
-use crate::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_proto::ErrorCode;

@@ -3,9 +3,9 @@
 
 use super::Context;
 use super::walk::{DepthFirst, Znode};
-use crate::failure::{CallError, Failure};
-use crate::path;
-use crate::progress::Progress;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::path;
+use crate::terminal::progress::Progress;
 use oxkeeper_proto::ErrorCode;
 use std::cell::Cell;
 

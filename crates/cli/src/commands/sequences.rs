@@ -5,11 +5,11 @@
 //! thousand in one transaction.
 
 use super::Context;
-use crate::export::Kind;
-use crate::failure::{CallError, Failure};
-use crate::interrupt;
-use crate::progress::Progress;
+use crate::formats::export::Kind;
+use crate::formats::failure::{CallError, Failure};
 use crate::session::{ANY_VERSION, NO_TTL};
+use crate::terminal::interrupt;
+use crate::terminal::progress::Progress;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{AclRef, CreateMode, MultiOp, Operation, wire_text};

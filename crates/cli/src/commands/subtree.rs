@@ -1,6 +1,6 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
-//! An export is not atomic: it may include concurrent changes. [`crate::export`] describes the
+//! An export is not atomic: it may include concurrent changes. [`crate::formats::export`] describes the
 //! file, [`exporter`] writes it, and [`mod@import`] creates its znodes. [`clickhouse`] deals with
 //! the znodes of ClickHouse Keeper.
 
@@ -16,10 +16,10 @@ pub(super) use import::import;
 
 use super::walk::{DepthFirst, Znode};
 use super::{Arguments, Context};
-use crate::export::{Kind, Node};
-use crate::failure::{CallError, Failure};
-use crate::interrupt;
-use crate::text;
+use crate::formats::export::{Kind, Node};
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::text;
+use crate::terminal::interrupt;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;

@@ -5,10 +5,10 @@ mod depth_first;
 
 pub(super) use depth_first::{DepthFirst, Znode};
 
-use crate::failure::Failure;
-use crate::interrupt;
-use crate::path;
+use crate::formats::failure::Failure;
+use crate::formats::path;
 use crate::session::{CallResult, Session, sort};
+use crate::terminal::interrupt;
 use oxkeeper_driver::Pending;
 use oxkeeper_proto::ErrorCode;
 use std::collections::VecDeque;

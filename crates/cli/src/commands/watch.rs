@@ -2,13 +2,13 @@
 //! stopped.
 
 use super::{Arguments, Context};
-use crate::console::event_json;
-use crate::export::data_json_field;
-use crate::failure::{CallError, Failure};
-use crate::files;
-use crate::interrupt;
+use crate::formats::export::data_json_field;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::text;
 use crate::session::CallResult;
-use crate::text;
+use crate::terminal::console::event_json;
+use crate::terminal::files;
+use crate::terminal::interrupt;
 use oxkeeper_driver::Event;
 use oxkeeper_driver::client::{AddWatchMode, WatchesToRemove};
 use oxkeeper_java_text::JavaDate;

@@ -5,8 +5,8 @@ use super::admin_rpc::{
     self, client_cells, format_cell, format_duration, format_list, format_optional, table,
 };
 use super::{Arguments, Context};
-use crate::failure::{CallError, Failure};
-use crate::path;
+use crate::formats::failure::{CallError, Failure};
+use crate::formats::path;
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Owner, Watcher, Who};
 use oxkeeper_admin_api::{ErrorResponse, Session, to_value};
 use oxkeeper_driver::client::{Operation, reply, wire_text};
@@ -22,7 +22,7 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let session = context.session;
     let path = arguments.operand(1);
     let chroot = session.call(path, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
-    let chroot = crate::text::data(&chroot).into_owned();
+    let chroot = crate::formats::text::data(&chroot).into_owned();
 
     // Sync first, because a server that lags behind the leader would report an earlier holder.
     // Without a leader the sync returns an error code. That code is ignored, because this server's

@@ -1,10 +1,10 @@
 //! Commands that write: `create`, `set`, `delete` and `close`.
 
 use super::{Arguments, Context};
-use crate::failure::Failure;
-use crate::files;
+use crate::formats::failure::Failure;
+use crate::formats::text;
 use crate::session::{CallResult, NO_TTL, Session};
-use crate::text;
+use crate::terminal::files;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_java_text::commons_cli::Parsed;

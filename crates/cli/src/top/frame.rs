@@ -6,7 +6,7 @@ use super::polling::Server;
 use super::sample::{PathRates, Rates, Sample};
 use super::table::{Column, Table, truncate, wrap};
 use super::units::{abbreviate, latency};
-use crate::health;
+use crate::servers::health;
 use oxkeeper_base::escape::{Escaped, Notation};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -314,7 +314,7 @@ fn path_row(busy: &PathRates) -> Vec<String> {
 mod tests {
     use super::super::sample::tests::{sample, sample_with_usage};
     use super::*;
-    use crate::query::AdminPort;
+    use crate::servers::query::AdminPort;
 
     fn admin() -> AdminPort {
         AdminPort { port: 8080, security: oxkeeper_driver::Security::default() }

@@ -11,11 +11,11 @@ mod sample;
 mod table;
 mod units;
 
-use crate::failure::Failure;
-use crate::files;
-use crate::interrupt;
-use crate::query::{self, AdminPort};
-use crate::text;
+use crate::formats::failure::Failure;
+use crate::formats::text;
+use crate::servers::query::{self, AdminPort};
+use crate::terminal::files;
+use crate::terminal::interrupt;
 use clients::SortOrder;
 use frame::{BATCH_HEIGHT, Frame};
 use oxkeeper_driver::{Properties, Security};

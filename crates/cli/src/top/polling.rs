@@ -2,10 +2,10 @@
 //! that are not whitelisted. Rates are computed from consecutive polls.
 
 use super::sample::{Rates, Sample, rates};
-use crate::address::Address;
-use crate::health::Health;
-use crate::query::{self, AdminPort, AdminServer, four_letter};
-use crate::srvr::Srvr;
+use crate::servers::address::Address;
+use crate::servers::health::Health;
+use crate::servers::query::{self, AdminPort, AdminServer, four_letter};
+use crate::servers::srvr::Srvr;
 use oxkeeper_java_text::os_error_text;
 use std::cell::OnceCell;
 use std::io;

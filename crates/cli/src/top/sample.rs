@@ -1,9 +1,9 @@
 //! What one server has reported at one refresh of `top`, parsed from the responses to four-letter
 //! commands or from the AdminServer's JSON.
 
-use crate::health::Finding;
-use crate::query::AdminServer;
-use crate::srvr::Srvr;
+use crate::servers::health::Finding;
+use crate::servers::query::AdminServer;
+use crate::servers::srvr::Srvr;
 use oxkeeper_admin_api::clients::{self, Clients};
 use oxkeeper_admin_api::commands::{Connection, Connections, WatchSummary};
 use oxkeeper_admin_api::console::Overview;

@@ -9,7 +9,7 @@ use oxkeeper_java_text::Zone;
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_replica::core::CoreCounts;
-pub use oxkeeper_replica::java_address::JavaAddress;
+pub use oxkeeper_replica::wire::java_address::JavaAddress;
 use oxkeeper_zab::{MemberRole, Peer};
 
 use crate::health::Health;

@@ -8,7 +8,7 @@ use super::{
 };
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tls::{HostnameMismatch, UnverifiedPeer};
 use oxkeeper_zab::{Config, JoiningServer, LearnerView, Role, Sid, SyncFailures, Waiting};
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,7 @@
 //! only a sample of the requests is counted, so the figures are accurate to a few percent.
 
 use oxkeeper_base::unpoisoned;
-use oxkeeper_replica::meter::PathUse;
+use oxkeeper_replica::limits::meter::PathUse;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};

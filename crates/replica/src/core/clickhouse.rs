@@ -1,11 +1,11 @@
-//! Tracks which ClickHouse Keeper extensions ([`crate::clickhouse`]) the current leader supports.
+//! Tracks which ClickHouse Keeper extensions ([`crate::wire::clickhouse`]) the current leader supports.
 //! The fronts offer clients only those, and a learner forwards no others
 //! (`extensions-need-leader-support`).
 
 use super::{Core, Role};
-use crate::apply::Origin;
-use crate::clickhouse::{KeeperExtensions, Restriction};
-use crate::request::KeeperWrite;
+use crate::execution::apply::Origin;
+use crate::wire::clickhouse::{KeeperExtensions, Restriction};
+use crate::wire::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{ErrorCode, OpCode, Reader};

@@ -7,7 +7,7 @@
 //!
 //! A *touch* records that a session was active. A *term* is the time under one leader.
 
-use crate::request::ConnId;
+use crate::wire::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
 use oxkeeper_proto::{SessionId, Zxid, mutant};
 

@@ -8,7 +8,7 @@
 //! resubmitted to a new leader, get negative cxids that contain the server id.
 
 use super::Core;
-use crate::request::ConnId;
+use crate::wire::request::ConnId;
 use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::mutant;
 

@@ -5,8 +5,8 @@
 //! reply is made from the client's own request, so the client sees no difference.
 
 use super::Core;
-use crate::apply::Origin;
-use crate::request::{CreateKind, Part, WriteRequest};
+use crate::execution::apply::Origin;
+use crate::wire::request::{CreateKind, Part, WriteRequest};
 use bytes::Bytes;
 use oxkeeper_proto::ZooKeeperVersion::{self, V3_4};
 use oxkeeper_proto::records::MultiHeader;

@@ -4,7 +4,7 @@
 //! A session's *budget* is the number of bytes that it may still add to that list.
 
 use super::CoreOptions;
-use crate::prepare::LENGTH_BYTES;
+use crate::execution::prepare::LENGTH_BYTES;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{SessionId, txn};
 use oxkeeper_tree::Tree;

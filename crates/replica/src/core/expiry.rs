@@ -12,8 +12,8 @@
 
 use super::scheduler::InFlightWindow;
 use super::{Core, Role};
-use crate::request::Now;
-use crate::sessions::SessionTracker;
+use crate::core::sessions::SessionTracker;
+use crate::wire::request::Now;
 use log::info;
 use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;

@@ -17,11 +17,11 @@
 
 use super::role::Leader;
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
-use crate::apply::{Commit, Outcome};
-use crate::inbox::{Item, Service};
-use crate::request::{ConnId, Identities, Now, Write};
-use crate::sessions::{Owner, SessionTracker};
-use crate::txn_match;
+use crate::core::sessions::{Owner, SessionTracker};
+use crate::execution::apply::{Commit, Outcome};
+use crate::execution::inbox::{Item, Service};
+use crate::wire::request::{ConnId, Identities, Now, Write};
+use crate::wire::txn_match;
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};

@@ -1,7 +1,7 @@
 //! Converts the identities of forwarded requests to and from their wire format. A client's
 //! pipelined requests are consecutive, so the last result is kept.
 
-use crate::request::Identities;
+use crate::wire::request::Identities;
 use oxkeeper_auth::Identity;
 use oxkeeper_zab::packet::AuthIds;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 //! commit.
 
 use super::scheduler::Reservation;
-use crate::apply::Origin;
-use crate::request::{ConnId, Identities, Write};
+use crate::execution::apply::Origin;
+use crate::wire::request::{ConnId, Identities, Write};
 use bytes::Bytes;
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid};
 use oxkeeper_tree::Plan;

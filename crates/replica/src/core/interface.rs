@@ -1,11 +1,11 @@
 //! The options, inputs, outputs and counters of the core state machine. The core performs no I/O:
 //! the server or the simulator feeds it [`Input`] events and executes its [`Output`] actions.
 
-use crate::apply::Commit;
-use crate::inbox::{Item, Service};
-use crate::prepare::PrepareOptions;
-use crate::request::{ConnId, Write};
-use crate::sessions::SessionReportCounter;
+use crate::core::sessions::SessionReportCounter;
+use crate::execution::apply::Commit;
+use crate::execution::inbox::{Item, Service};
+use crate::execution::prepare::PrepareOptions;
+use crate::wire::request::{ConnId, Write};
 use bytes::Bytes;
 use oxkeeper_proto::{SessionId, ZooKeeperVersion, Zxid};
 use oxkeeper_zab::{
@@ -279,7 +279,7 @@ pub enum Output {
     Peer(PeerStep),
     /// A configuration change, which affects both storage and those connections.
     Config(ConfigStep),
-    /// Pass these to [`apply`](crate::apply::apply), in order; answered by [`Input::Applied`].
+    /// Pass these to [`apply`](crate::execution::apply::apply), in order; answered by [`Input::Applied`].
     Apply(Vec<Commit>),
     /// Put an item into the inbox of a front.
     Front {

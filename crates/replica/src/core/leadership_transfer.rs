@@ -8,7 +8,7 @@
 
 use super::leading::LearnerRequest;
 use super::{Core, Input, Role};
-use crate::request::Now;
+use crate::wire::request::Now;
 use oxkeeper_proto::mutant;
 use oxkeeper_tree::Tree;
 

@@ -6,9 +6,11 @@
 
 use super::downgrade::Downgrade;
 use super::{Awaits, Core, InFlight, Role, allocate_session_id};
-use crate::apply::{Commit, Origin, Outcome};
-use crate::request::{ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi};
-use crate::txn_match;
+use crate::execution::apply::{Commit, Origin, Outcome};
+use crate::wire::request::{
+    ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi,
+};
+use crate::wire::txn_match;
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::collections::HashMap;

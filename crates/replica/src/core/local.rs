@@ -4,10 +4,10 @@
 
 use super::expiry::EXPIRY_WORK;
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, allocate_session_id};
-use crate::apply::Origin;
-use crate::inbox::Item;
-use crate::request::{ConnId, Now, creates_ephemeral};
-use crate::sessions::Owner;
+use crate::core::sessions::Owner;
+use crate::execution::apply::Origin;
+use crate::execution::inbox::Item;
+use crate::wire::request::{ConnId, Now, creates_ephemeral};
 use log::info;
 use oxkeeper_proto::records::CreateSessionTxn;
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId};

@@ -3,7 +3,7 @@
 //! the simulator can run it.
 //!
 //! Pass what happens to [`Core::handle`], then execute all outputs of [`Core::poll`] in order,
-//! before the next input. [`Effects`](crate::effects::Effects) has that loop. Call [`Core::handle`]
+//! before the next input. [`Effects`](crate::core::effects::Effects) has that loop. Call [`Core::handle`]
 //! with [`Input::Tick`] when [`Core::next_timer_ms`] is due. The core has no files: it asks for a
 //! log record with [`Output::Append`], and only [`Input::LogSynced`] makes a commit possible.
 //!
@@ -38,6 +38,7 @@ mod clickhouse;
 mod clients;
 mod cxids;
 mod downgrade;
+pub mod effects;
 mod encoder;
 mod ephemerals;
 mod expiry;
@@ -57,6 +58,7 @@ mod reconnect;
 mod reloading;
 mod role;
 mod scheduler;
+pub mod sessions;
 mod zab_outputs;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
@@ -73,11 +75,11 @@ use self::learning::Learning;
 use self::outputs::Outputs;
 use self::role::Role;
 use self::scheduler::WriteScheduler;
-use crate::apply::{Commit, Origin, Outcome};
-use crate::inbox::Item;
-use crate::prepare::{OverQuota, check_acl_eagerly};
-use crate::request::{ConnId, Now, Write};
-use crate::sessions::SessionTracker;
+use crate::core::sessions::SessionTracker;
+use crate::execution::apply::{Commit, Origin, Outcome};
+use crate::execution::inbox::Item;
+use crate::execution::prepare::{OverQuota, check_acl_eagerly};
+use crate::wire::request::{ConnId, Now, Write};
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
@@ -97,7 +99,7 @@ pub struct Core {
     failover: Failover,
     cxids: Cxids,
     identities: IdentityCache,
-    extensions: Arc<crate::clickhouse::KeeperExtensions>,
+    extensions: Arc<crate::wire::clickhouse::KeeperExtensions>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// When read-only mode begins unless a leader is found first, in monotonic milliseconds.

@@ -2,8 +2,8 @@
 //! [`Output::Apply`], so that they can be applied as a batch.
 
 use super::Output;
-use crate::apply::Commit;
-use crate::inbox::Service;
+use crate::execution::apply::Commit;
+use crate::execution::inbox::Service;
 use std::collections::VecDeque;
 
 #[derive(Default)]

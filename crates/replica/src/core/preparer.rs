@@ -5,10 +5,12 @@
 use super::encoder::Encoder;
 use super::ephemerals::EphemeralBudgets;
 use super::{CoreCounts, CoreOptions};
-use crate::overlay::{OverQuota, Overlay};
-use crate::prepare::PrepareContext;
-use crate::rejections::{RejectionLog, RejectionReason};
-use crate::request::{BadMulti, MultiBuffer, MultiRequest, Now, WriteRequest, read_multi_into};
+use crate::execution::overlay::{OverQuota, Overlay};
+use crate::execution::prepare::PrepareContext;
+use crate::execution::rejections::{RejectionLog, RejectionReason};
+use crate::wire::request::{
+    BadMulti, MultiBuffer, MultiRequest, Now, WriteRequest, read_multi_into,
+};
 use bytes::Bytes;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, TxnHeader};

@@ -3,10 +3,10 @@
 //! mode affects votes, zxids or files (ZOOKEEPER-3526).
 
 use super::{Core, Output, Role};
-use crate::apply::Origin;
-use crate::inbox::Service;
-use crate::request::{ConnId, Now, Write};
-use crate::sessions::Owner;
+use crate::core::sessions::Owner;
+use crate::execution::apply::Origin;
+use crate::execution::inbox::Service;
+use crate::wire::request::{ConnId, Now, Write};
 use log::info;
 use oxkeeper_proto::SessionId;
 use oxkeeper_tree::Tree;

@@ -2,9 +2,9 @@
 //! wait for the writes still pending from the old connection, so that it reads its own writes.
 
 use super::{Awaits, Core, InFlight, Output};
-use crate::apply::{Commit, Outcome};
-use crate::inbox::Item;
-use crate::request::ConnId;
+use crate::execution::apply::{Commit, Outcome};
+use crate::execution::inbox::Item;
+use crate::wire::request::ConnId;
 use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
 

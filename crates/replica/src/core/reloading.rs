@@ -6,10 +6,10 @@
 //! the session can expire.
 
 use super::{Core, LocalSessions, Role};
-use crate::handoff::{Busy, Connection, PauseLimit, Serving, State, TrackedSession};
-use crate::inbox::Service;
-use crate::request::{ConnId, Now};
-use crate::sessions::{Owner, SessionTracker};
+use crate::core::sessions::{Owner, SessionTracker};
+use crate::execution::inbox::Service;
+use crate::wire::handoff::{Busy, Connection, PauseLimit, Serving, State, TrackedSession};
+use crate::wire::request::{ConnId, Now};
 use log::warn;
 use oxkeeper_proto::{SessionId, Standing, mutant};
 use oxkeeper_tree::Tree;

@@ -5,7 +5,7 @@ use super::expiry::Expiry;
 use super::leading::{LearnerRequest, PendingExpiredReply};
 use super::learning::Learning;
 use super::preparer::Preparer;
-use crate::sessions::{RecentlyClosed, Session, SessionTracker};
+use crate::core::sessions::{RecentlyClosed, Session, SessionTracker};
 use bytes::Bytes;
 use oxkeeper_proto::{SessionId, Zxid};
 use std::collections::VecDeque;

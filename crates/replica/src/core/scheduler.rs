@@ -19,8 +19,8 @@
 //! and on a `sync` flushing all that it has sent before.
 
 use super::{Core, Input, Role, clickhouse};
-use crate::commits::BYTES_PER_ZNODE;
-use crate::request::{ConnId, Now, Write, WriteCost, multi_op_codes};
+use crate::execution::commits::BYTES_PER_ZNODE;
+use crate::wire::request::{ConnId, Now, Write, WriteCost, multi_op_codes};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;

@@ -3,8 +3,8 @@
 
 use super::leading::{self, LearnerRequest};
 use super::{Awaits, Core, Output, Role};
-use crate::apply::{Commit, Outcome};
-use crate::request::Now;
+use crate::execution::apply::{Commit, Outcome};
+use crate::wire::request::Now;
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_tree::Tree;

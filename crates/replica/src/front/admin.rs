@@ -7,9 +7,9 @@
 //! An admin request is a `whoAmI` whose body starts with a magic prefix, followed by JSON.
 
 use super::{Context, Flow, Front, Stage};
-use crate::frame;
-use crate::inbox::{AnsweredRequest, FrontShared, Item};
-use crate::request::{ConnId, Identities, Now};
+use crate::execution::inbox::{AnsweredRequest, FrontShared, Item};
+use crate::wire::frame;
+use crate::wire::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::admin_rpc::{MAGIC, MAX_BYTES};

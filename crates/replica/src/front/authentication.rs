@@ -4,9 +4,9 @@
 
 use super::session_listener::SessionEvent;
 use super::{ConnectionOutputs, Context, Flow, Front, Stage};
-use crate::frame;
-use crate::java_address::JavaAddress;
-use crate::request::ConnId;
+use crate::wire::frame;
+use crate::wire::java_address::JavaAddress;
+use crate::wire::request::ConnId;
 use log::{error, info, warn};
 use oxkeeper_auth::{
     AuthOutcome, Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, Mechanism,

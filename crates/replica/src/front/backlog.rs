@@ -1,12 +1,12 @@
-//! Runs the requests that [flow control](crate::flow) has deferred: queued reads, and requests that
+//! Runs the requests that [flow control](crate::limits::flow) has deferred: queued reads, and requests that
 //! a rate limit has delayed.
 //!
 //! These deferred requests are a connection's *backlog*.
 
 use super::{ConnectionOutputs, Context, Flow, Front, Stage};
-use crate::flow::time_slice::BYTES_PER_COST_UNIT;
-use crate::flow::{DelayedRequest, Wait};
-use crate::request::Now;
+use crate::limits::flow::time_slice::BYTES_PER_COST_UNIT;
+use crate::limits::flow::{DelayedRequest, Wait};
+use crate::wire::request::Now;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record as _};
 use oxkeeper_tree::Tree;

@@ -1,4 +1,4 @@
-//! Negotiates the ClickHouse Keeper extensions ([`crate::clickhouse`]) for each connection. It
+//! Negotiates the ClickHouse Keeper extensions ([`crate::wire::clickhouse`]) for each connection. It
 //! records the feature flags that the connection has read, and translates its opcodes
 //! accordingly.
 //!
@@ -6,9 +6,9 @@
 //! becomes unavailable.
 
 use super::{ConnectionOutputs, Context, Front, LENGTH_BYTES, Stage};
-use crate::clickhouse::{KeeperExtensions, MAX_MULTI_READ_BYTES, has_flags_znode};
-use crate::java_address::JavaAddress;
-use crate::request::{KeeperWrite, Now};
+use crate::wire::clickhouse::{KeeperExtensions, MAX_MULTI_READ_BYTES, has_flags_znode};
+use crate::wire::java_address::JavaAddress;
+use crate::wire::request::{KeeperWrite, Now};
 use log::{info, warn};
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::clickhouse::Features;

@@ -4,8 +4,8 @@
 
 use super::lease::{Admission, is_reconnect};
 use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
-use crate::inbox::{Item, Service};
-use crate::request::{ConnId, Now};
+use crate::execution::inbox::{Item, Service};
+use crate::wire::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;

@@ -3,10 +3,10 @@
 
 use super::ConnectionStats;
 use super::liveness::LastTouch;
-use crate::flow::Client;
-use crate::flow::time_slice::{CLOCK_CHECK_COST, TimeSlice};
-use crate::inbox::FrontShared;
-use crate::request::{Identities, Now};
+use crate::execution::inbox::FrontShared;
+use crate::limits::flow::Client;
+use crate::limits::flow::time_slice::{CLOCK_CHECK_COST, TimeSlice};
+use crate::wire::request::{Identities, Now};
 use bytes::Bytes;
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;

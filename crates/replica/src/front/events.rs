@@ -12,7 +12,7 @@
 
 use super::statistics::Sizes;
 use super::{ConnectionOutputs, Front, LENGTH_BYTES, Stage};
-use crate::frame::{self, MIN_SHARED_BYTES};
+use crate::wire::frame::{self, MIN_SHARED_BYTES};
 use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::collections::{HashMap, SeededState};
 use oxkeeper_proto::{AclList, EventType, perms};

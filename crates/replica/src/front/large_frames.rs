@@ -2,9 +2,9 @@
 //! health checks can warn before clients fail. Also logs replies that exceed a server limit.
 
 use super::Front;
-use crate::java_address::JavaAddress;
-use crate::read::{ExceededLimit, MULTI_READ_LIMIT_BYTES};
-use crate::request::Now;
+use crate::execution::read::{ExceededLimit, MULTI_READ_LIMIT_BYTES};
+use crate::wire::java_address::JavaAddress;
+use crate::wire::request::Now;
 use core::net::SocketAddr;
 use log::warn;
 use oxkeeper_proto::records::RequestHeader;

@@ -13,8 +13,8 @@
 //! before that. T is the session timeout.
 
 use super::{ConnectionOutputs, Front, Stage};
-use crate::inbox::Service;
-use crate::request::Now;
+use crate::execution::inbox::Service;
+use crate::wire::request::Now;
 use log::warn;
 use oxkeeper_proto::mutant;
 use oxkeeper_proto::records::ConnectRequest;

@@ -8,8 +8,8 @@
 
 use super::Front;
 use crate::core::Input;
-use crate::request::Now;
-use crate::sessions::deadline;
+use crate::core::sessions::deadline;
+use crate::wire::request::Now;
 
 /// The last touch of a session.
 #[derive(Default)]

@@ -17,7 +17,7 @@
 //! 7. [`Front::review`] when it is due.
 //! 8. [`Front::closed`] for a connection that is gone.
 //!
-//! [`crate::flow`] decides what has to wait.
+//! [`crate::limits::flow`] decides what has to wait.
 //!
 //! A *slot* is a connection's index in its front. A *slice* is the CPU time that one connection
 //! gets before the next is served. A *shared part* is a large piece of a reply that is sent by
@@ -49,15 +49,15 @@ pub use large_frames::LargeFrame;
 pub use slow_requests::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
-use crate::audit::Auditor;
 use crate::core::Input;
-use crate::flow::time_slice::{self, TimeSlice};
-use crate::flow::{FlowControl, Retained, Wait};
-use crate::frame::{self, SharedPart};
-use crate::inbox::{FrontShared, Inbox, Service};
+use crate::core::sessions::SessionReportCounter;
+use crate::execution::audit::Auditor;
+use crate::execution::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
-use crate::request::{ConnId, Now};
-use crate::sessions::SessionReportCounter;
+use crate::limits::flow::time_slice::{self, TimeSlice};
+use crate::limits::flow::{FlowControl, Retained, Wait};
+use crate::wire::frame::{self, SharedPart};
+use crate::wire::request::{ConnId, Now};
 use authentication::SaslExchanges;
 use connect_queue::ConnectQueue;
 use connections::{Connection, Connections, Stage};
@@ -99,7 +99,7 @@ pub struct FrontOptions {
     /// front must touch active sessions again.
     pub reports: Arc<SessionReportCounter>,
     /// Whether clients are served from the start. A member of an ensemble waits for
-    /// [`Item::Serve`](crate::inbox::Item::Serve).
+    /// [`Item::Serve`](crate::execution::inbox::Item::Serve).
     pub serves: bool,
     /// Whether new sessions are local. A server without a leader can only open and close local
     /// ones.

@@ -7,10 +7,10 @@
 
 use super::{Connection, ConnectionOutputs, ConnectionStats, Front, LENGTH_BYTES, Latency, Stage};
 use crate::core::{Core, Input};
-use crate::frame;
-use crate::handoff::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
-use crate::inbox::Service;
-use crate::request::{ConnId, Now, QueuedRead};
+use crate::execution::inbox::Service;
+use crate::wire::frame;
+use crate::wire::handoff::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
+use crate::wire::request::{ConnId, Now, QueuedRead};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;

@@ -4,10 +4,10 @@
 use super::handshake::SessionAnswer;
 use super::{ConnectionOutputs, Front, Stage, Wait};
 use crate::core::Input;
-use crate::frame::{self, SharedPart};
-use crate::inbox::{AnsweredRequest, Item, Service};
-use crate::read::shared_part_bytes;
-use crate::request::{ConnId, Now};
+use crate::execution::inbox::{AnsweredRequest, Item, Service};
+use crate::execution::read::shared_part_bytes;
+use crate::wire::frame::{self, SharedPart};
+use crate::wire::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::Tree;

@@ -1,10 +1,10 @@
-//! Connects a reactor's sockets with [flow control](crate::flow): the reactor reports the progress
+//! Connects a reactor's sockets with [flow control](crate::limits::flow): the reactor reports the progress
 //! of its output, and executes the actions of each review.
 
 use super::{ConnectionOutputs, Front};
-use crate::flow::{Action, Eviction, OutputAccount, SendAttempt};
-use crate::java_address::JavaAddress;
-use crate::request::Now;
+use crate::limits::flow::{Action, Eviction, OutputAccount, SendAttempt};
+use crate::wire::java_address::JavaAddress;
+use crate::wire::request::Now;
 use log::warn;
 
 impl Front {
@@ -37,7 +37,7 @@ impl Front {
     }
 
     /// Checks the connections that are paused or have unsent output. Call this at
-    /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms), and then execute
+    /// [`FlowControl::next_review_ms`](crate::limits::flow::FlowControl::next_review_ms), and then execute
     /// each action from [`Front::poll_action`]. After closing a connection, call
     /// [`Front::sync_budget`], so that no more are closed once enough memory is free.
     pub fn review(&mut self, now: Now, outputs: &mut impl ConnectionOutputs) {

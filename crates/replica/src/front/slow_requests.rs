@@ -2,7 +2,7 @@
 //! reason for the delay.
 
 use super::Front;
-use crate::flow::{Wait, cost};
+use crate::limits::flow::{Wait, cost};
 use core::net::SocketAddr;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_proto::{OpCode, SessionId};

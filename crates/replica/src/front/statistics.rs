@@ -1,9 +1,9 @@
 //! Statistics of the connections, for the four-letter commands and the metrics.
 
 use super::{ClientAhead, Front, LENGTH_BYTES, LargeFrame, SlowRequest, Wait};
-use crate::inbox::AnsweredRequest;
-use crate::meter::ReadMetrics;
-use crate::request::{ConnId, Identities, Now};
+use crate::execution::inbox::AnsweredRequest;
+use crate::limits::meter::ReadMetrics;
+use crate::wire::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::LONG_REPLY_BYTES;

@@ -9,13 +9,13 @@ use oxkeeper_proto::records::{
     ConnectRequest, CreateRequest, GetDataRequest, ReplyHeader, RequestHeader, SetDataRequest,
 };
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Zxid};
-use oxkeeper_replica::apply::{Commit, apply};
+use oxkeeper_replica::core::sessions::SessionReportCounter;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, SliceLimits};
+use oxkeeper_replica::execution::apply::{Commit, apply};
+use oxkeeper_replica::execution::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
-use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
-use oxkeeper_replica::request::Now;
-use oxkeeper_replica::sessions::SessionReportCounter;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::packet::decode_closed;
 use oxkeeper_zab::{

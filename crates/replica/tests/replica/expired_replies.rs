@@ -5,8 +5,8 @@ use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
-use oxkeeper_replica::inbox::Item;
-use oxkeeper_replica::request::{ConnId, Now};
+use oxkeeper_replica::execution::inbox::Item;
+use oxkeeper_replica::wire::request::{ConnId, Now};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::packet::{self, LearnerInfo, PROTOCOL_VERSION, RequestData, RequestEncoder};
 use oxkeeper_zab::{

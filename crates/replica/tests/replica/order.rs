@@ -11,14 +11,14 @@ use oxkeeper_proto::records::{
     MultiHeader, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SyncRequest,
 };
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid, perms};
-use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
+use oxkeeper_replica::execution::apply::{Commit, apply};
+use oxkeeper_replica::execution::inbox::{FrontShared, Item, Service};
+use oxkeeper_replica::execution::prepare::PrepareOptions;
 use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions, Sizes};
-use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
-use oxkeeper_replica::meter::Meter;
-use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::limits::meter::Meter;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::{Tree, TreeOptions};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

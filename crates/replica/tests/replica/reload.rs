@@ -7,17 +7,17 @@ use oxkeeper_proto::records::{
     ConnectRequest, CreateRequest, GetDataRequest, ReplyHeader, RequestHeader, SetDataRequest,
 };
 use oxkeeper_proto::{Mark, Milestone, OpCode, Reader, Record, SessionId, Write as _, Zxid};
-use oxkeeper_replica::apply::apply;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::execution::apply::apply;
+use oxkeeper_replica::execution::inbox::FrontShared;
 use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
-use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use oxkeeper_replica::reload::{
     Busy, Connection, ExportedRead, FormatError, Paths, Serving, State, TrackedSession, adopt,
     export,
 };
-use oxkeeper_replica::request::{ConnId, Now};
+use oxkeeper_replica::wire::request::{ConnId, Now};
 use oxkeeper_tree::watches::WatchKinds;
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::ServingState;

@@ -4,8 +4,8 @@ use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
-use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::{ConnId, Now};
+use oxkeeper_replica::execution::prepare::PrepareOptions;
+use oxkeeper_replica::wire::request::{ConnId, Now};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::sync::Arc;
 

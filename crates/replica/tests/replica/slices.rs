@@ -8,12 +8,12 @@ use oxkeeper_proto::records::{
     SetDataRequest,
 };
 use oxkeeper_proto::{OpCode, Record as _, SessionId};
-use oxkeeper_replica::apply::apply;
-use oxkeeper_replica::commits::Commits;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output, SliceLimits};
-use oxkeeper_replica::inbox::FrontShared;
-use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::{ConnId, Now, Write};
+use oxkeeper_replica::execution::apply::apply;
+use oxkeeper_replica::execution::commits::Commits;
+use oxkeeper_replica::execution::inbox::FrontShared;
+use oxkeeper_replica::execution::prepare::PrepareOptions;
+use oxkeeper_replica::wire::request::{ConnId, Now, Write};
 use oxkeeper_tree::{Tree, TreeOptions};
 use std::sync::Arc;
 

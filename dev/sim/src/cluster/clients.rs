@@ -2,9 +2,9 @@
 
 use super::*;
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::flow::Eviction;
+use oxkeeper_replica::limits::flow::Eviction;
 use oxkeeper_replica::reload::Connection;
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::wire::request::ConnId;
 
 /// A server's socket. It takes a client's requests while the server is paused, and holds them after
 /// the client has gone.

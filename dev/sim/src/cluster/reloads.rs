@@ -9,7 +9,7 @@ use super::quiet_phase::{Aborted, INTERVAL_MS};
 use super::*;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::reload::{Connection, State};
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_zab::AfterTransfer;
 
 /// The mean number of steps between two reloads.

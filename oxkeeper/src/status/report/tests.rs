@@ -3,7 +3,7 @@
 use super::*;
 use oxkeeper_admin_api::health::{self as api, Quorum};
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::address::Address;
+use oxkeeper_cli::servers::address::Address;
 
 fn address(id: i64) -> String {
     format!("192.0.2.{id}:2181")

@@ -71,7 +71,7 @@ fn the_commands_page_is_current() {
 #[test]
 fn the_shell_page_is_current() {
     let mut page = SHELL.to_owned();
-    for command in oxkeeper_cli::manual::commands() {
+    for command in oxkeeper_cli::shell::manual::commands() {
         let help = command.help();
         let bare_example = format!("\nExample:\n  {}", command.name);
         let help = help.strip_suffix(&bare_example).unwrap_or(&help);

@@ -5,9 +5,9 @@ use super::Reactor;
 use crate::clients::deadlines::earlier;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::system::locks::unpoisoned;
+use oxkeeper_replica::execution::inbox::Item;
 use oxkeeper_replica::front::Front;
-use oxkeeper_replica::inbox::Item;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 
 impl Reactor {
     /// Sends the pending replies from the calling thread. It only try-locks, because the caller may

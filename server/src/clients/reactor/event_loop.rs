@@ -11,7 +11,7 @@ use crate::system::lock_profile::{Lock, Stopwatch};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Queue;
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -5,8 +5,8 @@ use super::*;
 use oxkeeper_monitor::health::JAAS_REMEDY;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::OpCode;
-use oxkeeper_replica::flow::Wait;
 use oxkeeper_replica::front::SlowRequest;
+use oxkeeper_replica::limits::flow::Wait;
 
 impl Reactor {
     /// Moves the front's statistics to the metrics.

@@ -4,10 +4,10 @@
 //! A *slot* is the reusable index of a connection in its reactor. The *front* is the state machine
 //! that produces the output.
 
-use oxkeeper_replica::flow::{Output, OutputAccount, Retained};
-use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::front::ConnectionOutputs;
 use oxkeeper_replica::limits::Budget;
+use oxkeeper_replica::limits::flow::{Output, OutputAccount, Retained};
+use oxkeeper_replica::wire::frame::SharedPart;
 use std::collections::VecDeque;
 
 /// The output buffer of a connection slot. The flags are not reset when the connection is closed,

@@ -5,7 +5,7 @@ use crate::clients::client_port::ClientPort;
 use crate::clients::tasks::{PortChange, PortKind, ReactorTask};
 use log::warn;
 use oxkeeper_replica::front::Front;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 
 impl Reactor {
     pub(super) fn change_port(&mut self, now: Now, change: PortChange) {

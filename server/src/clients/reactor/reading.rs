@@ -10,7 +10,7 @@ use super::ready::{HEAVY, LIGHT, TimestampingReader};
 use super::size_limits::SizeLimits;
 use super::*;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::flow::SLICE_US;
+use oxkeeper_replica::limits::flow::SLICE_US;
 use oxkeeper_tree::Tree;
 use std::cell::Cell;
 
@@ -405,8 +405,8 @@ mod tests {
     use oxkeeper_proto::clickhouse::Features;
     use oxkeeper_proto::records::{ConnectRequest, RequestHeader};
     use oxkeeper_proto::{OpCode, Record as _, Zxid};
-    use oxkeeper_replica::clickhouse::MAX_MULTI_READ_BYTES;
     use oxkeeper_replica::core::Core;
+    use oxkeeper_replica::wire::clickhouse::MAX_MULTI_READ_BYTES;
     use std::io::Write as _;
     use std::net::Shutdown;
     use std::os::fd::OwnedFd;

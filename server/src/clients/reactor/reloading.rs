@@ -5,8 +5,8 @@
 use super::*;
 use crate::clients::tasks::{PendingWork, ReloadStep};
 use oxkeeper_net::ReadBuffer;
-use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::reload;
+use oxkeeper_replica::wire::frame::SharedPart;
 use oxkeeper_tree::Tree;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 

@@ -8,8 +8,8 @@
 
 use super::*;
 use crate::clients::connection::DeadlineKind;
-use oxkeeper_replica::flow::{Action, SendAttempt, Sent};
 use oxkeeper_replica::limits::Pressure;
+use oxkeeper_replica::limits::flow::{Action, SendAttempt, Sent};
 
 /// Output of at least this size is not sent at once, but waits in the round-robin queue.
 pub(super) const LONG_OUTPUT_BYTES: usize = 32 << 10;

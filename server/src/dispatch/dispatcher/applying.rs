@@ -13,8 +13,8 @@ use crate::observation::prepare_metrics::MIN_TIMED_INPUTS;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use oxkeeper_monitor::metrics::Summary;
-use oxkeeper_replica::apply::apply;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::execution::apply::apply;
+use oxkeeper_replica::wire::request::Now;
 use std::sync::atomic::Ordering;
 
 impl Dispatcher {

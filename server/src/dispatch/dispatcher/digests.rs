@@ -4,7 +4,7 @@ use super::Dispatcher;
 use crate::system::locks::unpoisoned;
 use oxkeeper_monitor::metrics::Counter;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tree::DigestMismatch;
 
 impl Dispatcher {

@@ -16,11 +16,11 @@ use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use oxkeeper_monitor::metrics::Summary;
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::apply::Commit;
 use oxkeeper_replica::core::Core;
-use oxkeeper_replica::effects::Effects;
-use oxkeeper_replica::inbox::{Item, Service};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::core::effects::Effects;
+use oxkeeper_replica::execution::apply::Commit;
+use oxkeeper_replica::execution::inbox::{Item, Service};
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{ConfigStep, DiskStep, PacketKind, PeerStep, Role};
 use std::sync::{Arc, MutexGuard};
 

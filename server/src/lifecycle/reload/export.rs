@@ -26,7 +26,7 @@ use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{Busy, PauseLimit};
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::wire::request::ConnId;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;

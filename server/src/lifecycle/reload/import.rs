@@ -30,7 +30,7 @@ use oxkeeper_proto::{Milestone, SessionId};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, State};
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_store::LogHandoff;
 use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use oxkeeper_tree::Tree;

@@ -18,7 +18,7 @@ use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_replica::core::{Core, CoreOptions};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{DurableState, Peer};

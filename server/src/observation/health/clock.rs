@@ -5,7 +5,7 @@
 //! answer; the skew is then estimated as the smallest delay under this leader.
 
 use oxkeeper_monitor::health::{ClockFacts, OwnLag};
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 
 /// Smallest wall clock jump to report. NTP adjustments are smaller.
 const MIN_JUMP_MS: i64 = 5_000;

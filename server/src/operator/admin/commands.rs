@@ -8,7 +8,7 @@ use oxkeeper_monitor::admin::commands::{
 use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::four_letter::{Mode, environment};
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::java_address::JavaAddress;
+use oxkeeper_replica::wire::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;

@@ -16,7 +16,7 @@ use oxkeeper_monitor::admin::http::{Body, Response};
 use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::inbox::Item;
+use oxkeeper_replica::execution::inbox::Item;
 use std::hash::{BuildHasher, RandomState};
 
 const MAX_BODY_BYTES: usize = 4096;

@@ -7,7 +7,7 @@ use oxkeeper_kernel::resources;
 use oxkeeper_monitor::four_letter::Mode;
 use oxkeeper_monitor::metrics::{Gauge, GaugeSet, GaugeValues};
 use oxkeeper_proto::path;
-use oxkeeper_replica::sessions::SessionTracker;
+use oxkeeper_replica::core::sessions::SessionTracker;
 use oxkeeper_tree::path_visit_cost;
 use oxkeeper_zab::{Config, LeaderView, LearnerView};
 use std::sync::atomic::Ordering;

@@ -6,7 +6,7 @@ use crate::operator::slices;
 use oxkeeper_monitor::four_letter::{ConnectionBucket, SessionBucket, SessionsView};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::Core;
-use oxkeeper_replica::sessions::{SessionTracker, deadline};
+use oxkeeper_replica::core::sessions::{SessionTracker, deadline};
 use oxkeeper_zab::Role;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

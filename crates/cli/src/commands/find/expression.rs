@@ -6,8 +6,8 @@
 use super::glob::Glob;
 use crate::commands::scan::{invalid_value, parse_depth};
 use crate::commands::walk::Znode;
-use crate::export::Kind;
-use crate::failure::Failure;
+use crate::formats::export::Kind;
+use crate::formats::failure::Failure;
 use memchr::memmem;
 use oxkeeper_java_text::commons_cli::{CliOption, ParseError};
 use oxkeeper_proto::SessionId;
@@ -245,7 +245,7 @@ fn parse_days(text: &str) -> Option<RangeInclusive<i64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokens;
+    use crate::formats::tokens;
     use oxkeeper_proto::records::Stat;
 
     const NOW_MS: i64 = 1000 * DAY_MS;

@@ -3,10 +3,10 @@
 
 use super::target_path;
 use crate::commands::Context;
-use crate::export::Node;
-use crate::failure::Failure;
-use crate::progress::Progress;
-use crate::text;
+use crate::formats::export::Node;
+use crate::formats::failure::Failure;
+use crate::formats::text;
+use crate::terminal::progress::Progress;
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
 const ROOT: &str = "/keeper";

@@ -3,8 +3,8 @@
 
 use crate::commands::Context;
 use crate::commands::sequences::LaggingCounter;
-use crate::export::Node;
-use crate::failure::{CANCELLED, CallError, Failure};
+use crate::formats::export::Node;
+use crate::formats::failure::{CANCELLED, CallError, Failure};
 use serde_json::{Value, json};
 
 /// The number of znodes that text output lists. JSON lists all.

@@ -1,6 +1,6 @@
 //! The file that `export` writes. An existing file is replaced only when the new one is complete.
 
-use crate::files;
+use crate::terminal::files;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};

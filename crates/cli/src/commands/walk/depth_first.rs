@@ -5,11 +5,11 @@
 //! Stat comes first: a leaf then needs no further request, and the size of a child list can be
 //! estimated before it is requested.
 
-use crate::failure::CallError;
-use crate::interrupt;
-use crate::path;
+use crate::formats::failure::CallError;
+use crate::formats::path;
+use crate::formats::text;
 use crate::session::{CallResult, Session};
-use crate::text;
+use crate::terminal::interrupt;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_driver::{Error, Pending};
 use oxkeeper_proto::ErrorCode;

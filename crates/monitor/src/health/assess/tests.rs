@@ -7,7 +7,7 @@ use crate::health::{
     OwnLag, PeerContact, ServiceFacts, Serving, Severity, certificates,
 };
 use oxkeeper_proto::Zxid;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{
     Config, JoinStep, LearnerView, LinkId, Member, MemberRole, Obstacle, Role, Sid, Waiting,
 };

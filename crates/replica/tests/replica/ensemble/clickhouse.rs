@@ -10,7 +10,7 @@ use oxkeeper_proto::clickhouse::{FLAGS_PATH, Features};
 use oxkeeper_proto::records::{Acl, MultiHeader, Stat};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{Write as _, perms};
-use oxkeeper_replica::clickhouse::KeeperExtensions;
+use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
 use oxkeeper_tree::NoopSink;
 
 const PERSISTENT: i32 = 0;

@@ -2,10 +2,10 @@
 //! output budget and rate limits.
 
 use super::*;
-use oxkeeper_replica::flow::Wait;
-use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount, SendAttempt};
-use oxkeeper_replica::frame::SharedPart;
+use oxkeeper_replica::limits::flow::Wait;
+use oxkeeper_replica::limits::flow::{Action, Eviction, Output, OutputAccount, SendAttempt};
 use oxkeeper_replica::limits::rates::{Rule, Subject};
+use oxkeeper_replica::wire::frame::SharedPart;
 use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::sync::atomic::Ordering::Relaxed;

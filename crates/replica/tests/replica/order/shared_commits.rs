@@ -3,10 +3,10 @@
 
 use super::*;
 use oxkeeper_proto::records::Id;
-use oxkeeper_replica::clickhouse::KeeperExtensions;
-use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::flow::{Output as Unsent, OutputAccount};
+use oxkeeper_replica::execution::commits::Commits;
 use oxkeeper_replica::limits::Budget;
+use oxkeeper_replica::limits::flow::{Output as Unsent, OutputAccount};
+use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
 
 const MIB: usize = 1 << 20;
 

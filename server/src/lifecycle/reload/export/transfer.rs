@@ -20,7 +20,7 @@ use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State};
-use oxkeeper_replica::request::ConnId;
+use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
 use std::fs::File;

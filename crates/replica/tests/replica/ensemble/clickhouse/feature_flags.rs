@@ -2,8 +2,8 @@
 //! how the flags change at an election.
 
 use super::*;
-use oxkeeper_replica::clickhouse::{FeatureOffer, Restriction};
 use oxkeeper_replica::front::Flow;
+use oxkeeper_replica::wire::clickhouse::{FeatureOffer, Restriction};
 
 fn single_keeper_ops() -> [Op; 4] {
     [

@@ -1,0 +1,118 @@
+//! Writes exports, for `cli export` and `oxkeeper history`: a line of JSON for each znode, parents
+//! before children.
+//!
+//! The first line identifies the format, and the last one has the number of znodes, so that an
+//! incomplete file is not imported. Paths are relative to the exported znode, whose path is empty.
+
+use crate::formats::text;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use oxkeeper_driver::Acl;
+use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
+use oxkeeper_proto::path::SYSTEM;
+use serde_json::{Value, json};
+
+/// Name and version of the format in the first line.
+pub(crate) const FORMAT: &str = "oxkeeper-export";
+pub(crate) const FORMAT_VERSION: u64 = 1;
+
+/// The kind of a znode, which its `ephemeralOwner` encodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The znode stays until a client deletes it.
+    Persistent,
+    /// The server deletes the znode after its last child is deleted.
+    Container,
+    /// The znode has this time to live, in milliseconds.
+    Ttl(i64),
+    /// The znode is deleted when the session with this id closes or expires.
+    Ephemeral(i64),
+}
+
+impl Kind {
+    pub(crate) fn of(owner: i64) -> Self {
+        match owner {
+            0 => Self::Persistent,
+            CONTAINER_OWNER => Self::Container,
+            // The session ids of ZooKeeper 3.4.5 also begin with 0xff, but not with the whole flag.
+            _ if owner & !TTL_MASK == TTL_FLAG => Self::Ttl(owner & TTL_MASK),
+            _ => Self::Ephemeral(owner),
+        }
+    }
+}
+
+/// An exported znode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Path relative to the exported root.
+    pub path: String,
+    /// Its data; `None` for null.
+    pub data: Option<Vec<u8>>,
+    pub acl: Vec<Acl>,
+    pub kind: Kind,
+    /// Number for the next sequential child; 0 if it is unknown.
+    pub next_sequence: u32,
+}
+
+impl Node {
+    /// Formats the line, without a newline.
+    pub fn line(&self) -> String {
+        let (key, data) = data_json_field(self.data.as_deref(), false);
+        let mut object = json!({"path": self.path});
+        object[key] = data;
+        object["acl"] = acl_json(&self.acl);
+
+        match self.kind {
+            Kind::Persistent => {}
+            Kind::Container => object["container"] = true.into(),
+            Kind::Ttl(ttl_ms) => object["ttlMs"] = ttl_ms.into(),
+            Kind::Ephemeral(session) => object["ephemeral"] = format!("{session:#x}").into(),
+        }
+        if self.next_sequence > 0 {
+            object["nextSequence"] = self.next_sequence.into();
+        }
+
+        text::escape_controls(&object.to_string())
+    }
+}
+
+/// Returns the first line.
+pub fn header(root: &str) -> String {
+    json!({"format": FORMAT, "version": FORMAT_VERSION, "root": root}).to_string()
+}
+
+/// Returns the last line.
+pub fn end(count: u64) -> String {
+    json!({"end": count}).to_string()
+}
+
+/// Returns the path of a znode relative to the exported one.
+pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
+    if root == "/" { path.trim_end_matches('/') } else { &path[root.len()..] }
+}
+
+/// Returns whether an export of `root` omits `path` because it is in `/zookeeper`, which does not
+/// belong in another ensemble. Nothing is omitted if `root` itself begins with `/zookeeper`.
+pub fn is_system_znode(root: &str, path: &str) -> bool {
+    let below =
+        path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    below && !root.starts_with(SYSTEM)
+}
+
+/// Returns data as a field of a JSON object: as text if it is UTF-8, otherwise in base64.
+pub fn data_json_field(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
+    match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+        None => ("data", Value::Null),
+        Some((_, Ok(text))) if !is_base64 => ("data", text.into()),
+        Some((bytes, _)) => ("dataBase64", STANDARD.encode(bytes).into()),
+    }
+}
+
+/// Formats an ACL as JSON.
+pub fn acl_json(acl: &[Acl]) -> Value {
+    let entry = |Acl { scheme, id, perms }: &Acl| {
+        let perms = text::permissions(*perms);
+        json!({"scheme": scheme, "id": id, "perms": perms})
+    };
+    acl.iter().map(entry).collect()
+}

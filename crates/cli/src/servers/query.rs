@@ -1,0 +1,370 @@
+//! Queries a server without opening a session, through four-letter commands or its AdminServer.
+//! `status`, `top`, `4lw` and `preflight` all use this module.
+
+use crate::servers::address::Address;
+use crate::servers::health::Health;
+use crate::servers::http;
+use crate::servers::srvr::Srvr;
+use oxkeeper_admin_api::commands::Configuration;
+use oxkeeper_base::failure::Failure;
+use oxkeeper_driver::{Connection, Security, ask_host};
+use oxkeeper_java_text::os_error_text;
+use serde::de::DeserializeOwned;
+use std::io::{self, ErrorKind, Write};
+use std::time::Duration;
+
+/// Port of an AdminServer if its configuration names no other.
+pub(crate) const ADMIN_PORT: u16 = 8080;
+/// The timeout of the queries for which the caller gives none.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The options needed for a secure client port, for error messages.
+const TLS_HINT: &str = "-Dzookeeper.client.secure=true with \
+                        -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
+                        -Dzookeeper.ssl.keyStore.location=FILE";
+
+/// Sends a four-letter command and reads until the server closes the connection. Uses this
+/// process's TLS settings.
+///
+/// # Errors
+/// The server does not answer in time. The message has the remedy.
+pub fn send_command(server: &Address, command: &str, timeout: Duration) -> Result<String, Failure> {
+    send_command_with(&Security::of_process(), server, command, timeout)
+}
+
+/// Like [`send_command`], with other TLS settings.
+///
+/// # Errors
+/// As [`send_command`].
+pub fn send_command_with(
+    security: &Security,
+    server: &Address,
+    command: &str,
+    timeout: Duration,
+) -> Result<String, Failure> {
+    let reason = match ask_host(security, &server.host, server.port, command, timeout) {
+        // Java's TLS ports close plain connections without an answer.
+        Ok(response)
+            if response.is_empty()
+                && !security.has_tls()
+                && !has_nothing_to_list(security, server, command, timeout) =>
+        {
+            format!(
+                "{server}: connection closed without a response. Either the server does not know \
+                 the command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
+                if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
+            )
+        }
+        Ok(response) => return Ok(response),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound => format!("{}: unknown host", server.host),
+            ErrorKind::ConnectionRefused => format!(
+                "{server}: connection refused. Check that the server is running, and that this is \
+                 its {}",
+                if security.has_tls() { "TLS port" } else { "clientPort" }
+            ),
+            ErrorKind::TimedOut => format!("{server}: timed out after {} ms", timeout.as_millis()),
+            _ => format!("{server}: {error}"),
+        },
+    };
+    Err(Failure::unexpected(reason))
+}
+
+/// Returns whether an empty response to `command` is a valid, empty list. Only `hash` and `busy`
+/// can have one. A TLS port, a dropped connection and an unknown command also give an empty
+/// response, so this function sends `srvr` to confirm that the server responds and that its version
+/// knows the command.
+pub fn has_nothing_to_list(
+    security: &Security,
+    server: &Address,
+    command: &str,
+    timeout: Duration,
+) -> bool {
+    if !matches!(command, "hash" | "busy") {
+        return false;
+    }
+
+    let response = ask_host(security, &server.host, server.port, "srvr", timeout);
+    let response = response.unwrap_or_default();
+    let srvr = Srvr(&response);
+
+    // ZooKeeper has `hash` since 3.6, and lacks `busy`.
+    let has_digests = |release: &str| !release.starts_with("3.4.") && !release.starts_with("3.5.");
+    srvr.is_oxkeeper() || (command == "hash" && srvr.release().is_some_and(has_digests))
+}
+
+/// Returns whether a response says that the command is not in `4lw.commands.whitelist`.
+pub fn is_not_whitelisted(command: &str, response: &str) -> bool {
+    response.starts_with(&format!("{command} is not executed because"))
+}
+
+/// Like [`send_command`], for callers that interpret the error or an empty response themselves.
+pub(crate) fn four_letter(server: &Address, command: &str) -> io::Result<String> {
+    ask_host(&Security::of_process(), &server.host, server.port, command, TIMEOUT)
+}
+
+/// Sends a request, and reads the response until the server closes the connection.
+fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<String> {
+    let mut connection = Connection::open_host(security, &server.host, server.port, TIMEOUT)?;
+    connection.write_all(request.as_bytes())?;
+    connection.flush()?;
+    connection.read_answer()
+}
+
+/// The AdminServer port, and the TLS settings for servers that accept only HTTPS.
+#[derive(Clone, Debug)]
+pub(crate) struct AdminPort {
+    pub port: u16,
+    /// If this has no TLS, AdminServers that accept only HTTPS cannot be queried.
+    pub security: Security,
+}
+
+/// A client for the AdminServer of one server.
+pub(crate) struct AdminServer {
+    address: Address,
+    security: Security,
+}
+
+impl AdminServer {
+    /// Finds the AdminServer of a server, trying HTTP first and then HTTPS. Several servers may
+    /// share a machine, so the AdminServer on `admin.port` is accepted only if it reports the
+    /// client port of `server`.
+    ///
+    /// # Errors
+    /// The port does not respond, or it belongs to the AdminServer of another server.
+    pub(crate) fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
+        let address = Address::new(&server.host, admin.port);
+        let mut found = Self { address, security: Security::default() };
+        let configuration: Configuration = match found.command("configuration") {
+            Err(_) if admin.security.has_tls() => {
+                found.security = admin.security.clone();
+                found.command("configuration")?
+            }
+            response => response?,
+        };
+
+        let ports: Vec<i32> =
+            configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
+        match ports[..] {
+            [] => Err(io::Error::other(format!("port {} is not an AdminServer port", admin.port))),
+            // ZooKeeper reports -1 if it has only a TLS port, and does not report that port.
+            [-1] if Security::of_process().has_tls() => Ok(found),
+            _ if ports.contains(&i32::from(server.port)) => Ok(found),
+            [port, ..] => Err(io::Error::other(format!(
+                "AdminServer port {} belongs to another server, with client port {port}",
+                admin.port
+            ))),
+        }
+    }
+
+    /// Returns the answer to a command such as `monitor`.
+    ///
+    /// # Errors
+    /// There is no answer in JSON.
+    pub(crate) fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
+        self.json(&format!("/commands/{name}"))
+    }
+
+    /// Requests a path, and parses the response as JSON.
+    ///
+    /// # Errors
+    /// There is no answer in JSON.
+    pub(crate) fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
+        serde_json::from_str(&self.get(path)?)
+            .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
+    }
+
+    /// Returns the body of an answer with any status.
+    ///
+    /// # Errors
+    /// The AdminServer does not answer.
+    pub(crate) fn get(&self, path: &str) -> io::Result<String> {
+        let Address { host, port } = &self.address;
+        let connection = Connection::open_host(&self.security, host, *port, TIMEOUT)?;
+        http::get(connection, &self.address, path, None)?.text()
+    }
+}
+
+/// Sends `hlth`. ZooKeeper does not know the command and closes the connection.
+pub(crate) fn health(server: &Address) -> Option<Health> {
+    Health::read(&four_letter(server, "hlth").ok()?)
+}
+
+/// Returns a message that explains why a server accepts connections but opens no session. The
+/// client protocol carries no reason, so this function asks with four-letter commands.
+pub(crate) fn diagnose_session_failure(server: &str) -> String {
+    let unexplained = |reason: String| {
+        format!("{server} accepts connections, but no session could be established ({reason})")
+    };
+    let address = match Address::parse_connect_string_entry(server) {
+        Ok(address) => address,
+        Err(failure) => return unexplained(failure.message),
+    };
+
+    let response = match four_letter(&address, "srvr") {
+        Ok(response) => response,
+        // A web server takes `srvr` for the start of an HTTP request and waits for the rest, so the
+        // query times out. The empty response leads to "does not speak ZooKeeper".
+        Err(_) if is_web_server(&address) => String::new(),
+        Err(error) => return unexplained(os_error_text(&error)),
+    };
+
+    let is_serving = Srvr(&response).mode().is_some();
+    if !is_serving
+        && !Srvr(&response).is_not_serving()
+        && !response.contains("is not executed because")
+    {
+        return format!(
+            "{server} does not speak ZooKeeper: is this the client port? (secureClientPort needs \
+             -Dzookeeper.client.secure=true)"
+        );
+    }
+
+    match health(&address) {
+        Some(health) if !health.is_healthy => {
+            let remedy = health
+                .findings
+                .first()
+                .map_or(String::new(), |finding| format!("; {}", finding.remedy));
+            format!("{server} is up, but {}{remedy}", health.summary)
+        }
+        _ if is_serving => {
+            format!("{server} is up, but did not accept the session: see its log for the reason")
+        }
+        _ => format!(
+            "{server} is up, but has no leader: it cannot reach a quorum, or an election is in \
+             progress"
+        ),
+    }
+}
+
+fn is_web_server(server: &Address) -> bool {
+    exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n")
+        .is_ok_and(|response| response.starts_with("HTTP/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+    use std::net::TcpListener;
+    use std::thread;
+
+    fn port_of(server: &str) -> u16 {
+        server.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).expect("a port")
+    }
+
+    fn configuration(client_port: u16) -> String {
+        format!("{{\"client_port\":{client_port},\"error\":null}}")
+    }
+
+    /// Serves each connection with the answer to its request, and returns `host:port`.
+    fn serve(response: impl Fn(&str) -> String + Send + 'static) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("bound");
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let mut request = [0; 512];
+                let length = stream.read(&mut request).unwrap_or(0);
+                let _ = stream
+                    .write_all(response(&String::from_utf8_lossy(&request[..length])).as_bytes());
+            }
+        });
+        address.to_string()
+    }
+
+    #[test]
+    fn session_failure_is_diagnosed() {
+        let no_quorum = r#"{"verdict":"critical","summary":"not serving: no quorum","findings":[{"remedy":"start them"}]}"#;
+        let full =
+            r#"{"verdict":"critical","summary":"the disk is full: reads only","findings":[]}"#;
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        let mode = "Zookeeper version: 3.9.6\nMode: standalone\n";
+        for (srvr, health, cause) in [
+            (not_serving, "", "is up, but has no leader"),
+            (not_serving, no_quorum, "is up, but not serving: no quorum; start them"),
+            ("HTTP/1.1 400 Bad Request\r\n\r\n", "", "does not speak ZooKeeper"),
+            ("", "", "does not speak ZooKeeper"),
+            (mode, full, "is up, but the disk is full: reads only"),
+            (mode, r#"{"verdict":"well"}"#, "did not accept the session"),
+        ] {
+            let server =
+                serve(move |command| if command == "hlth" { health } else { srvr }.to_owned());
+            let why = diagnose_session_failure(&server);
+            assert!(why.starts_with(&server) && why.contains(cause), "{srvr:?}: {why}");
+        }
+    }
+
+    #[test]
+    fn empty_response_is_accepted_only_from_a_server_that_knows_the_command() {
+        for (version, command, is_accepted) in [
+            (Some("3.9.6-oxkeeper-0.5.0"), "hash", true),
+            (Some("3.9.6-oxkeeper-0.5.0"), "busy", true),
+            (Some("3.9.6-oxkeeper-0.5.0"), "what", false),
+            (Some("3.9.6-oxkeeper-0.5.0"), "mntr", false),
+            (Some("3.6.4--d65253d"), "hash", true),
+            (Some("3.6.4--d65253d"), "busy", false),
+            (Some("3.5.10-34db9c3"), "hash", false),
+            // A TLS port, or a server that drops every connection.
+            (None, "hash", false),
+        ] {
+            let server = serve(move |request| match version {
+                Some(version) if request == "srvr" => format!("Zookeeper version: {version}, x\n"),
+                _ => String::new(),
+            });
+            let response = send_command(&Address::parse(&server).unwrap(), command, TIMEOUT * 30);
+            assert_eq!(response.is_ok(), is_accepted, "{version:?} {command}");
+        }
+    }
+
+    #[test]
+    fn http_port_is_recognised_by_its_response() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let server = listener.local_addr().expect("bound").to_string();
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                thread::spawn(move || {
+                    let mut request = Vec::new();
+                    let mut byte = [0];
+                    while !request.ends_with(b"\r\n\r\n")
+                        && stream.read(&mut byte).is_ok_and(|length| length == 1)
+                    {
+                        request.push(byte[0]);
+                    }
+                    let _ = stream.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n");
+                });
+            }
+        });
+        let why = diagnose_session_failure(&server);
+        assert!(why.contains("does not speak ZooKeeper"), "{why}");
+    }
+
+    #[test]
+    fn admin_server_of_another_server_is_rejected() {
+        let admin = port_of(&serve(|request| {
+            assert!(request.starts_with("GET /commands/configuration HTTP/1.1\r\n"), "{request}");
+            format!(
+                "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{}",
+                configuration(2181)
+            )
+        }));
+        let at = |port| AdminPort { port, security: Security::default() };
+        assert!(AdminServer::find(&Address::new("127.0.0.1", 2181), &at(admin)).is_ok());
+        let other = AdminServer::find(&Address::new("127.0.0.1", 2182), &at(admin))
+            .err()
+            .map(|error| error.to_string());
+        assert_eq!(
+            other,
+            Some(format!(
+                "AdminServer port {admin} belongs to another server, with client port 2181"
+            ))
+        );
+        assert!(
+            AdminServer::find(
+                &Address::new("127.0.0.1", 2181),
+                &at(port_of(&serve(|_| "imok".to_owned())))
+            )
+            .is_err()
+        );
+    }
+}
