@@ -181,6 +181,31 @@ fn a_member_with_a_hole_has_no_vote_after_a_power_cut_during_its_promise() {
     let promise = |has_lost_log| move |it: &EpochFiles| it.set_accepted(NEW, has_lost_log).is_ok();
     cut_power_everywhere(&member(), before_the_start, promise(false), has_no_vote);
     cut_power_everywhere(&member(), while_running, promise(true), has_no_vote);
+
+    // The next promise is interrupted too, on each state of the files that the first can leave.
+    let mut states = BTreeSet::new();
+    cut_power_everywhere(&member(), before_the_start, promise(false), |disk, _| {
+        let record = shared(disk).read(&path(names::EPOCH_RECORD)).unwrap();
+        if states.insert((stored_epochs(disk), record)) {
+            let restart = |disk: &SimDisk| start(disk).0.epochs();
+            let promise = |it: &EpochFiles| it.set_accepted(NEW + 1, false).is_ok();
+            cut_power_everywhere(disk, restart, promise, has_no_vote);
+        }
+    });
+    assert!(states.iter().any(|(epochs, _)| *epochs == [NEW, OLD, OLD]));
+}
+
+#[test]
+fn a_promise_needs_space_for_only_one_file_at_a_time() {
+    let disk = member();
+    let epochs = follow(&disk);
+    epochs.set_accepted(NEW, false).unwrap();
+    epochs.set_current(NEW).unwrap();
+    let record = shared(&disk).read(&path(names::EPOCH_RECORD)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes() + record.len() as u64 + 1));
+
+    epochs.set_accepted(NEW + 1, false).unwrap();
+    assert_eq!(stored_epochs(&disk), [NEW + 1, NEW + 1, NEW]);
 }
 
 #[test]

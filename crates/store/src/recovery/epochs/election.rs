@@ -11,7 +11,7 @@
 
 use super::{ACCEPTED, ACCEPTED_TEMPORARY, CURRENT, CURRENT_TEMPORARY, EpochError, EpochFiles};
 use crate::disk::atomic_file::{temporary_path, write_atomically, write_durably_together};
-use crate::disk::{OpenMode, read_full};
+use crate::disk::{OpenMode, is_no_space, read_full};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::EPOCH_RECORD;
 use std::io;
@@ -55,31 +55,38 @@ impl EpochFiles {
         let may_have_hole =
             state.history == History::Gap || has_lost_log || before.lost_log.is_some();
         if may_have_hole && self.read_record().is_some() {
-            self.write_record(&EpochRecord { next: epoch, ..before.clone() })?;
+            // After an interrupted promise, only `next` has the number in `acceptedEpoch`.
+            let accepted = before.accepted.max(self.record_of_files().accepted);
+            self.write_record(&EpochRecord { accepted, next: epoch, ..before.clone() })?;
         }
 
         // The promised epoch usually becomes the current one, so it is also stored as the record's
         // `next`, and prepared for `currentEpoch`. Neither has an effect before `set_current`.
-        let record = EpochRecord { accepted: epoch, next: epoch, ..before };
+        let record = EpochRecord { accepted: epoch, next: epoch, ..before }.to_text();
         let number = epoch.to_string();
         let accepted_file = self.directory.join(ACCEPTED_TEMPORARY);
         let record_file = temporary_path(&self.directory, EPOCH_RECORD);
         let current_file = temporary_path(&self.directory, CURRENT);
         state.prepared = None;
-        write_durably_together(
+        match write_durably_together(
             &self.disk,
-            &[
-                (&accepted_file, &number),
-                (&record_file, &record.to_text()),
-                (&current_file, &number),
-            ],
-        )?;
-        state.prepared = Some(epoch);
+            &[(&accepted_file, &number), (&record_file, &record), (&current_file, &number)],
+        ) {
+            Ok(()) => state.prepared = Some(epoch),
+            // A nearly full disk may still have room for one file at a time.
+            Err(error) if is_no_space(&error) => {
+                write_durably_together(&self.disk, &[(&accepted_file, &number)])?;
+            }
+            Err(error) => return Err(error),
+        }
 
         // `acceptedEpoch` must be durable before any other rename. A record that is ahead of it
         // looks like a restored backup, and Java does not start if `currentEpoch` is ahead of it.
         self.disk.rename(&accepted_file, &self.directory.join(ACCEPTED))?;
         self.sync_renames(&mut state)?;
+        if state.prepared.is_none() {
+            write_durably_together(&self.disk, &[(&record_file, &record)])?;
+        }
 
         // A member with a complete history loses no evidence if a power cut undoes this rename, so
         // it leaves the fsync to `set_current`.
