@@ -159,8 +159,8 @@ impl Obstacle {
             Self::VoterInLaterEpoch(sid) => format!(
                 "compare the server list (the server.N lines) of this server with that of server \
                  {sid}. To join its ensemble, stop this server, move its version-2 directory \
-                 aside, and list all voters. To found another ensemble, remove server {sid} from \
-                 the list. Then start this server again"
+                 aside and keep it, since its data will be replaced, and list all voters. To found \
+                 another ensemble, remove server {sid} from the list. Then start this server again"
             ),
             Self::Gap => format!(
                 "restore the files (is the disk of dataLogDir mounted?), or start all other \
