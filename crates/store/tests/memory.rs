@@ -1,5 +1,19 @@
 //! A log of any size is opened, read and truncated in bounded memory. The allocator counts for the
 //! whole process, so this binary has one test.
+//!
+//! These are the bounds; `crates/datadir/tests/memory.rs` tests those of the tools.
+//!
+//! | operation | memory |
+//! |---|---|
+//! | reading a log | 256 KiB, or one larger record |
+//! | rewriting a log in place | 4 MiB, plus two records |
+//! | copying a log in `backup` | 2 MiB, or one larger record |
+//! | verifying in `backup --once` | one record or znode, plus the Stats that each epoch's first transaction changes; the tree for a trial restore |
+//! | searching a log in `history` | 3 MiB of read-ahead, plus one record |
+//! | appending a batch | its records, plus 1 MiB encoded |
+//! | log offset index for DIFF and reloads | the newest 4,096 entries, one per 4 MiB |
+//! | reading a snapshot | 4 × 512 KiB raw; 4 × (128 KiB and a znode) decoded; one compressed block |
+//! | writing a snapshot | 64 KiB, plus old versions of concurrently changed znodes |
 
 mod store {
     pub(crate) mod common;

@@ -201,8 +201,8 @@ fn a_promise_needs_space_for_only_one_file_at_a_time() {
     let epochs = follow(&disk);
     epochs.set_accepted(NEW, false).unwrap();
     epochs.set_current(NEW).unwrap();
-    let record = shared(&disk).read(&path(names::EPOCH_RECORD)).unwrap();
-    disk.set_capacity(Some(disk.used_bytes() + record.len() as u64 + 1));
+    let one_sector = 512;
+    disk.set_capacity(Some(disk.used_bytes() + one_sector));
 
     epochs.set_accepted(NEW + 1, false).unwrap();
     assert_eq!(stored_epochs(&disk), [NEW + 1, NEW + 1, NEW]);
