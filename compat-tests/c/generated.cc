@@ -5,7 +5,7 @@
  *
  * A program is a series of rounds: the main thread makes calls, the server answers, and the callbacks act in turn.
  * With threads, callbacks wait until the library has read the whole round, so a trace depends on the seed alone.
- * Comments mark what is left out because the original leaves it undefined or docs/reference/c-library.md lists a difference.
+ * Comments mark what is left out because the original leaves it undefined or zookeeper.h lists a difference.
  */
 #include <dlfcn.h>
 

@@ -3,6 +3,24 @@
 //! `check_zxid_order` trusts the zxids as the order of all events, and checks this order against
 //! real time and every version and value that was read. `porcupine` ignores zxids: it searches for
 //! any order of each register's requests that agrees with real time and the replies.
+//!
+//! In the linearizability workload, clients share four znodes, each checked independently. They set
+//! data with and without a version, create sequential children, compete to delete the oldest, and
+//! combine these in `multi`s. Porcupine checks all writes, and reads after `sync` unless ZooKeeper
+//! can lead. The replay also checks plain reads and zxids.
+//!
+//! A write without a response may or may not have taken effect. To settle this, its client retries
+//! a write to another znode, the fence, until that succeeds. A session's writes are ordered, so the
+//! uncertain write must not take effect after the fence. Each client thus has at most one uncertain
+//! write, which bounds Porcupine's search.
+//!
+//! Porcupine's memory grows with the square of a znode's history. It runs without a timeout, and
+//! the test fails if it exits without a verdict.
+//!
+//! ZooKeeper followers, and the observers of one observer master, can reorder a session's writes,
+//! which Porcupine also reports. On a violation, the test prints the end of the longest valid order
+//! and the next requests. `compat-tests/src/consistency/tests.rs` proves that the checks reject
+//! lost and duplicated writes, stale reads and partial `multi`s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

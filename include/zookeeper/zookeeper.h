@@ -7,6 +7,75 @@
  *
  * Arguments are copied before a call returns. What a completion or a watcher is given is valid until it returns.
  * Vectors that synchronous calls fill belong to the caller: deallocate_String_vector, deallocate_ACL_vector, or free.
+ *
+ * CALLBACKS AND THREADS
+ *
+ * - The completion callback of every asynchronous request is called. A lost connection fails all pending requests with
+ *   ZCONNECTIONLOSS.
+ * - Completions and watchers run sequentially on one thread, with no library lock held. They may make synchronous
+ *   calls.
+ * - A completion's arguments are valid until it returns, and it may free the vectors among them. Data has malloc
+ *   alignment.
+ * - Once zoo_state reports connected, zoo_client_id and zoo_recv_timeout return the values of that connection, even in
+ *   a log callback.
+ * - A handle frees buffers above 256 KiB after each reply, and smaller ones once it has been idle for a third of the
+ *   session timeout.
+ * - Applications built with ThreadSanitizer need no suppressions, because the library synchronises through pthreads.
+ * - Do not pthread_cancel a thread inside the library, except in a synchronous call. That has a cancellation point
+ *   before it sends its request.
+ *
+ * RE-ENTRY AND EXCEPTIONS
+ *
+ * Callbacks may call any function. In the single-threaded library, that includes zookeeper_interest and
+ * zookeeper_process, which continue with the next message. Requests made in a callback are sent when it calls one of
+ * those two functions, or else when the library call that ran the callback returns.
+ *
+ * In the single-threaded library, a callback may throw a C++ exception, which propagates to the caller and skips the
+ * event's other watchers. The handle stays usable, and the next event loop iteration runs the next callback. If an
+ * exception interrupts zookeeper_close, call it again to finish. In the multi-threaded library, an exception terminates
+ * the process.
+ *
+ * FORK AND DAEMON
+ *
+ * A child process may create new ZooKeeper handles after fork. It may also close an inherited one, which runs no
+ * callbacks and does not affect the parent's session.
+ *
+ * In the multi-threaded library, requests on a handle inherited through fork return ZINVALIDSTATE, so create the handle
+ * after daemon. In the single-threaded library, the child takes over the handle by calling zookeeper_interest or
+ * zookeeper_process, and sends nothing before that. From then on, closing the handle in the child closes the session,
+ * and the parent must neither use nor close its copy.
+ *
+ * CONNECTION TIMEOUTS
+ *
+ * With the session timeout T, the client leaves a server that has sent nothing after T / number of addresses, as Java
+ * does. It waits 2T / 3 if the server has sent a byte, or if it timed out before and a whole round has failed.
+ *
+ * Silent servers thus leave time for the others, and slow ones are reached in the second round. Once a round has
+ * failed, each timeout is followed by another attempt at the servers that refused or closed their connections, since
+ * they may have finished an election.
+ *
+ * After an attempt has timed out early, unsent requests wait for the following attempts. They all fail with
+ * ZOPERATIONTIMEOUT once the oldest has waited 2T / 3.
+ *
+ * Choose T so that each address gets more than two round trips. Otherwise the first round fails, and the session can
+ * expire.
+ *
+ * DNS OUTAGES AND CHANGES OF SERVER
+ *
+ * A host name that fails to resolve keeps its cached addresses. If other names still resolve, a reconnect tries those
+ * first, and allows each cached address at most a tenth of the session timeout.
+ *
+ * The multi-threaded library resolves names in the background: before each round of connection attempts, and at most
+ * every third of the session timeout while connected. A lookup delays a reconnect by at most 1/60 of the session
+ * timeout.
+ *
+ * The single-threaded library resolves host names only while disconnected, after notifying watchers, and blocks the
+ * event loop meanwhile. The init functions and zoo_set_servers resolve on the calling thread; in a single-threaded
+ * application, pass IP addresses to avoid delaying pings.
+ *
+ * When a new server list or DNS change moves the handle to another server, watchers normally see only the next
+ * ZOO_CONNECTED_STATE. They get ZOO_CONNECTING_STATE first if the attempt fails, if it needs SASL, or if no server has
+ * answered for two thirds of the session timeout.
  */
 #ifndef ZOOKEEPER_H_
 #define ZOOKEEPER_H_
@@ -277,9 +346,24 @@ ZOOAPI void zoo_cycle_next_server(zhandle_t *zh);
 ZOOAPI const char *zoo_get_current_server(zhandle_t *zh);
 
 /*
- * Ends the session if it is connected, completes what is outstanding with ZCLOSING, and frees the handle. It may be
- * called from a callback, and again from those that follow; the handle is freed after the last one.
- * It is not async-signal-safe, but does not deadlock on the library's own locks in a signal handler.
+ * The first zookeeper_close closes the session immediately. After that, requests return ZCLOSING, zoo_state keeps its
+ * value, and no new events are queued. These callbacks still run, in order:
+ *
+ * 1. The remaining watchers of the current event.
+ * 2. In the multi-threaded library, completions and events that were already queued.
+ * 3. All other completions, with ZCLOSING.
+ *
+ * Callbacks that run during zookeeper_close may still use the handle, and may close it again. The library frees the
+ * handle after the last callback, normally before zookeeper_close returns. If you call zookeeper_close inside a
+ * callback, the remaining callbacks run only after that callback returns. Keep their context pointers valid until then,
+ * and stop using the handle outside callbacks.
+ *
+ * As in Apache's client, no function is async-signal-safe: zookeeper_close can hang if the signal interrupts malloc or
+ * stdio. Set a flag in the handler, and close the handle outside it.
+ *
+ * If the signal interrupts a call that holds a library lock, zookeeper_close returns ZOK within 250 ms, and the session
+ * is closed after the handler returns. Callbacks may still run then, and the handle may never be freed. If the handler
+ * exits the process instead, the session and its ephemerals remain until the session timeout.
  */
 ZOOAPI int zookeeper_close(zhandle_t *zh);
 
@@ -455,5 +539,50 @@ ZOOAPI int zoo_remove_watches(zhandle_t *zh, const char *path, ZooWatcherType wt
 #ifdef __cplusplus
 }
 #endif
+
+/*
+ * DIFFERENCES FROM APACHE'S CLIENT (case: Apache's behaviour -> this library's)
+ *
+ * - NULL handle, operations or results; NULL data with a length; negative length: usually crashes -> ZBADARGUMENTS
+ * - NULL completion; NULL Stat in zoo_get_children2: crashes -> allowed
+ * - empty or relative path under a chroot: accepted -> ZBADARGUMENTS
+ * - multi with an invalid path or a dead handle: ZMARSHALLINGERROR -> ZBADARGUMENTS or ZINVALIDSTATE
+ * - container, create2 or TTL in a multi: aborts, or ZUNIMPLEMENTED -> works
+ * - asynchronous watch removal with local=1: never completes -> ZOK
+ * - zoo_getconfig under a chroot: ZNONODE -> works
+ * - zoo_add_auth: sent with the next ping; completes on the I/O thread -> sent immediately; completes on the callback
+ *   thread
+ * - request during a close: ZMARSHALLINGERROR -> ZCLOSING
+ * - zookeeper_close: may drop completions; closes the session last -> runs all; closes the session first
+ * - even number of servers: half are never tried -> all are tried; each round pauses 1/60 of the timeout, at least 10
+ *   ms
+ * - zoo_set_servers: ignores ports; an invalid list breaks the handle -> compares ports; an invalid list changes
+ *   nothing
+ * - pending requests on a move to another server: fail later with -2 or -7 -> ZCONNECTIONLOSS immediately
+ * - pending requests on leaving a read-only server: succeed without data -> ZCONNECTIONLOSS
+ * - failed move to another server: no event -> ZOO_CONNECTING_STATE
+ * - failed SASL authentication: no event -> ZOO_AUTH_FAILED_STATE
+ * - *fd after zookeeper_interest fails: a closed descriptor -> -1
+ * - zookeeper_interest or zookeeper_process on a multi-threaded handle: data race -> ZINVALIDSTATE
+ * - zookeeper_process: handles one message -> handles all from one read
+ * - single-threaded zoo_state in a disconnect watcher: connected -> 0
+ * - order of watchers for a session event: hash table order -> a different order
+ * - [::1]:2181: does not resolve -> works
+ * - server list ,: NULL, errno 0 -> NULL, EINVAL
+ * - port above 65535: truncated -> rejected
+ * - search for a read-write server: blocks I/O for up to 1 s -> non-blocking
+ * - TLS handshake: blocks without a timeout -> non-blocking, with a timeout
+ * - connecting to a silent server: waits two thirds of the session timeout -> waits its share of it
+ * - write to a closed TLS connection: SIGPIPE -> no signal
+ * - descriptors after exec: inherited -> closed
+ * - PID in a child's log: the parent's -> the child's
+ * - debug log: a line per step -> a line per request and completion; other source line numbers
+ * - malformed response: undefined -> ZMARSHALLINGERROR for that request
+ * - unexpected response: assertion failure -> disconnect, ZRUNTIMEINCONSISTENCY
+ * - response size: unlimited -> 256 MiB
+ * - restoring watches: one request -> batches of 128 KiB, as in Java
+ * - zerror for ZREQUESTTIMEOUT, ZQUOTAEXCEEDED: no text -> has text
+ * - win_getopt.h: installed -> not installed
+ */
 
 #endif

@@ -27,6 +27,19 @@ enum { ZWATCHTYPE_PERSISTENT = 4, ZWATCHTYPE_PERSISTENT_RECURSIVE = 5 };
 /*
  * Options of zookeeper_init_ext. Start from ZOO_OPTIONS_INIT, or fill the structure with zeros and set size. 0 and NULL
  * are the defaults, and flags are 0 or 1. Later versions only append members. Strings are copied; files are PEM.
+ *
+ * The files are read for each connection. An older library rejects unknown members that are set.
+ *
+ * Use absolute paths for TLS files if the application changes its working directory, as daemon does. If several host
+ * names in the connect string resolve to the same address and port, the client treats them as one server and uses the
+ * last name. Behind a proxy that routes by SNI, each server therefore needs its own port or address.
+ *
+ * A request that exceeds request_timeout_ms may still have been executed. As in Java, the client reconnects, and other
+ * outstanding requests get ZCONNECTIONLOSS. zoo_add_auth has no timeout.
+ *
+ * The timers for request_timeout_ms and client_side_expiry can fire late while SASL waits for a KDC or password, and
+ * during DNS lookups in the single-threaded library. Client-side expiry comes too late to protect a lock: a lock holder
+ * must stop working as soon as it receives ZOO_CONNECTING_STATE.
  */
 typedef struct zoo_options {
     size_t size;                        /* sizeof(zoo_options_t) */

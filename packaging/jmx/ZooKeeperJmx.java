@@ -6,6 +6,12 @@
 // It keeps no state of its own: for each call it asks the AdminServer's /api/beans, with the user
 // and password of the JMX client if that gave any. So the server decides who sees the beans, and
 // the bridge can start before the server does.
+//
+// Attributes are read-only, and the only operations are resetStatistics, approximateDataSize and
+// countEphemerals. The beans of followers and observers lack LastQueuedZxid, QuorumAddress and
+// LearnerMaster. TxnLogElapsedSyncTime is the mean fsync time, not the latest, and StartTime is
+// always the server's start time. Leader is false during an election, and ResponseCachingEnabled is
+// always false. Attributes for options that Oxkeeper ignores show their configured value.
 
 import java.io.IOException;
 import java.lang.reflect.InvocationTargetException;

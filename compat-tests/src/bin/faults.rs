@@ -1,5 +1,8 @@
 //! The command behind `cargo xtask faults`: checks a binary, or records the reference values.
-//! `docs/internals/fault-matrix.md` has the options.
+//! `docs/internals/fault-matrix.md` has the method.
+//!
+//! `OXKEEPER_BIN` is the binary under test, by default the release build. `OXKEEPER_PREVIOUS_BIN`
+//! is an optimised build of the previous release; without it, one is built.
 
 #![forbid(unsafe_code)]
 
@@ -41,7 +44,8 @@ fn parse() -> Result<Options, String> {
         .args([
             arg!([scenario] ... "Selects the scenarios whose names contain this"),
             arg!(--list "Prints the names of the scenarios"),
-            arg!(--jobs <N> "Concurrent runs").value_parser(value_parser!(usize)),
+            arg!(--jobs <N> "Concurrent runs; 0 only judges stored ones")
+                .value_parser(value_parser!(usize)),
             arg!(--part <PART> "I/N: every Nth scenario, starting with the Ith")
                 .value_parser(parse_part),
             arg!(--reference <NAME> "Uses only one").value_parser(["zookeeper", "previous"]),

@@ -1,5 +1,5 @@
 //! The command behind `cargo xtask waits`: measures the chosen rows on ZooKeeper and on Oxkeeper,
-//! and prints the comparison. `docs/reference/benchmarks.md` has the options.
+//! and prints the comparison. The module `waits` has the method.
 
 #![forbid(unsafe_code)]
 

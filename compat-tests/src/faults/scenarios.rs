@@ -1,5 +1,39 @@
 //! The scenarios of the fault matrix, as data; those on emulated links are in `wan`. `run` executes
 //! them.
+//!
+//! On the LAN, three servers run with `tickTime=2000`, `syncLimit=5` and `initLimit=10`. Their data
+//! is in memory, so the only disk stalls are injected ones. Server 3 is the `leader`, and server 2
+//! the `follower` that faults target. Server 1, the `bystander`, is down in the `one-down`
+//! scenarios. Reports identify a client by its session timeout T and the initial role of its first
+//! server.
+//!
+//! | clients of each server | T | behaviour |
+//! |---|---|---|
+//! | four live clients | 4, 10, 30, 120 s | hold `LeaderLatch` locks, write every 500 ms, and fail over in the order 1, 2, 3, 1 |
+//! | two dead holders | 4, 12 s | hold locks, and close their sockets just before the first fault |
+//! | one contender | 120 s | waits for one lock of each live client and dead holder, and never fails over |
+//!
+//! The `idle` scenarios test lock safety: all clients are idle, except those with a 120 s session
+//! timeout. A client with a hanging write disconnects by itself, but an idle one relies on its
+//! server to close the connection.
+//!
+//! Some scenarios add a dead holder with T = 30 s on each server. In the `early-death` scenarios it
+//! dies 25 s before the fault, because a new leader restarts the session timeouts, which costs most
+//! for a session that has almost expired. In scenarios that target only the follower, it dies 15 s
+//! before the fault, while the follower's lease could still cover it. In
+//! `silent-holder-kill-follower-permanent`, the router drops the packets that would close the
+//! sockets of the follower's holders.
+//!
+//! In the `fsync-` scenarios, every fsync on every server takes the time in the name. The delay
+//! starts 24 such times before the fault, so that all of the servers' recent log fsyncs are slow.
+//!
+//! A run continues for 12 s after a single fault is repaired, or 25 s after a permanent one starts.
+//! It then waits up to 40 s for all live clients to write and all dead holders' locks to be
+//! released. An outage or lock wait that is still going on then is measured up to the end of the
+//! run.
+//!
+//! ZooKeeper has no leadership transfer, so the scenario `one-down-transfers` compares 200
+//! transfers with an undisturbed ZooKeeper. In `reload-follower`, ZooKeeper is restarted.
 
 use Fault::{
     Burst, DiskStall, ElectionPort, ForgottenElectionLink, Inbound, Kill, Offline, Outbound, Pause,

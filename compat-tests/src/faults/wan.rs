@@ -1,4 +1,26 @@
 //! The scenarios on emulated links, as data. Their names start with `wan-`.
+//!
+//! The `wan-` scenarios route packets between servers through an emulator on a TUN device, so they
+//! need no netem. The servers use CUBIC. `OXKEEPER_SEED` determines which packets of each link are
+//! lost. The links get their delay 5 s before the first fault.
+//!
+//! A client is on the site of its first server. Its packets bypass the emulator, so after a
+//! failover to another site it sleeps instead: two round trips per connection attempt, and one per
+//! write.
+//!
+//! | scenarios | servers and round trips | faults |
+//! |---|---|---|
+//! | `wan-burst-` | three voters, 30 ms; 80 ms with loss | 8 MB of writes at 2 Mbit/s or 1 % loss; 10 MB at 20 Mbit/s with a 1.5 s queue |
+//! | `wan-delay-` | three voters, 30 ms | the round trip jumps by 2 s, for 2 or 20 s |
+//! | `wan-firewall-` | three voters, 2 ms | connections idle for 20 s are dropped; then the leader changes |
+//! | `wan-mtu-` | three voters, 2 ms | packets above 1,400 bytes from and to the leader are dropped; large writes arrive through the leader, or for 90 s through both followers |
+//! | `wan-observer-` | three voters on one site, an observer at 300 ms | the leader stops |
+//! | `wan-sites-` | 2+2+1 voters at 30 and 80 ms, an observer at 300 ms | 1 % loss; the leader stops or crashes; its site goes offline |
+//!
+//! The last two groups use quorum TLS and SASL, and their last server is the observer. In
+//! `wan-burst-` and `wan-mtu-`, contenders send the large writes, and the other clients behave as
+//! in the `idle` scenarios. There, a client's consecutive outages count as one, because chance
+//! decides where in a burst its write lands.
 
 use super::scenarios::Fault::{
     self, Bandwidth, Burst, Delay, IdleFirewall, Kill, Loss, MtuBlackHole, Offline, Stop, Transfer,

@@ -126,7 +126,7 @@ fn start_mock_server(
     address
 }
 
-/// Libraries that must produce the expected output. `docs/reference/c-library.md` lists where the
+/// Libraries that must produce the expected output. `zookeeper.h` lists where the
 /// original does not.
 const BOTH: &[Implementation] = &[Implementation::Apache, Implementation::Oxkeeper];
 const OXKEEPER_ONLY: &[Implementation] = &[Implementation::Oxkeeper];

@@ -8,6 +8,11 @@
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
 //! | `ensembles` | Java members, leaders without the dialect, and elections |
 //! | `end_to_end` | ClickHouse itself |
+//!
+//! Some features are tested only with requests built from a description of Keeper's protocol, not
+//! with a real ClickHouse client: filtered lists, lists and watches in multi-reads, writes outside
+//! a `multi`, other ACLs, quotas, auditing, limits and protocol versions 10 to 12. No test compares
+//! against a running ClickHouse Keeper.
 
 mod end_to_end;
 mod ensembles;

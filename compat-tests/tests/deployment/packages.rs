@@ -1,5 +1,19 @@
 //! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and
 //! started.
+//!
+//! These steps of `.ci/release-check --only STEP` do what CI cannot:
+//!
+//! | step | what it does |
+//! |---|---|
+//! | `packages` | boots systemd in a root of its own, installs the packages over Debian's with data in them, lets the watchdog, `kill -9` and a wrong configuration happen to the unit, runs Debian's C program on our library, rolls back, and purges |
+//! | `package migration` | boots systemd with an ensemble of three ZooKeeper servers, and takes one member through installation, upgrade, rollback and purge: from Debian's packages, and from a tarball layout with the Debian package and with the RPM (whose scriptlets Debian's `rpm` runs) |
+//! | `source packages` | builds Debian packages and RPMs from the source tarball with Debian's Rust and no network, runs lintian, and runs the service and the examples in a bare Debian |
+//! | `cargo install` (soak only) | installs the last commit with `cargo install --locked --git`, and starts it |
+//! | `static binary` | builds the binary with static glibc, and runs it in an empty root |
+//! | `arm64 packages` | builds for arm64, and runs the packages' program, the C library's tests and the image's program under qemu, the last with pages of 64 KiB |
+//! | `arm64 unit tests` (soak only) | runs `cargo test` under qemu. It skips the test files that start an arm64 program, the three that are too slow there (`corruption`, `power_loss`, `standalone`), and two tests of `madvise`, which qemu ignores |
+//! | `arm64 scripts` | compares the server under qemu with Java's |
+//! | `arm64 ensembles` | kills members under load, each of which changes between arm64 and x86-64 at every start |
 
 mod arm64;
 mod examples;
@@ -532,7 +546,6 @@ fn tarball_works_like_the_apache_distribution() {
         "bin/zkCli.sh",
         "conf/zoo_sample.cfg",
         "docs/images/console.png",
-        "docs/operations.md",
         "docs/operate/monitor.md",
         "share/man/man1/oxkeeper.1.gz",
         "share/man/man5/zoo.cfg.5.gz",

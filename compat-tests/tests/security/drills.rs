@@ -1,5 +1,5 @@
 //! Secured drills: they test that a healthy ensemble with TLS and Kerberos survives the loss of its
-//! leader. Needs root. `docs/internals/drills.md` has the commands and the rules.
+//! leader. Needs root. `docs/internals/drills.md` has the commands and the steps.
 
 mod actions;
 mod drill;

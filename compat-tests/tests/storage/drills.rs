@@ -1,5 +1,5 @@
 //! Generated operator drills: seeded sequences of actions on real servers under checked writes.
-//! Needs root. `docs/internals/drills.md` has the commands and the rules.
+//! Needs root. `docs/internals/drills.md` has the commands.
 
 mod cluster;
 mod drill;

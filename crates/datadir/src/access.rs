@@ -1,5 +1,8 @@
 //! Determines who may read the source of a backup or restore, so that the copies are readable by no
 //! further users.
+//!
+//! Group access is kept only if the copy has the source's group. A source with a POSIX ACL gets
+//! private copies.
 
 mod disk;
 

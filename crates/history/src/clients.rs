@@ -5,6 +5,19 @@
 //!
 //! A server's *horizon* is the last zxid in its directory. Its notes say nothing about later
 //! transactions, even if they show a connection as still open.
+//!
+//! Transactions are matched to connections by time, which has limits:
+//!
+//! - If a client authenticates up to 2 ms after a write, `history` and the console show that
+//!   identity for the write.
+//! - Clock skew between a server and the leader can hide the client of a write just after a connect
+//!   or just before a disconnect.
+//! - Until a server notices that its client has moved, writes through another server are attributed
+//!   to the old connection. Pass `--clients-from` for all servers to avoid this.
+//!
+//! A session shows as *closed* if the cxid of its `closeSession` shows that a client requested it,
+//! and otherwise as *expired*. A close by `endsession` is attributed to the operator only on the
+//! server that received the command.
 
 use crate::entry::TxnPosition;
 use crate::error::Error;

@@ -2,6 +2,16 @@
 //!
 //! Startup recovery rejects such logs. Here they are normal: a member that got a snapshot from its
 //! leader has a hole, and a running server purges, appends and truncates while its logs are read.
+//!
+//! - Non-consecutive zxids are a gap. So is an epoch change, if a snapshot or a recorded epoch lies
+//!   between the two zxids. A snapshot whose zxid has counter 0 shows a gap only if its znodes are
+//!   newer than the log.
+//! - A corrupt record is read again, in case it was being written. If it is still corrupt, the gap
+//!   extends to the next log.
+//! - A zxid that appears twice is normally a duplicate record. If its timestamp is later than all
+//!   before it, it belongs to a diverged history instead.
+//! - A snapshot that contains zxids above the one in its file name is fuzzy. It is used only to
+//!   rebuild states at or after its highest zxid.
 
 use crate::entry::{Cause, Gap, TxnPosition};
 use crate::error::Error;

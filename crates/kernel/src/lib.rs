@@ -3,8 +3,31 @@
 //! Each function exists on every Unix. Where it needs a call or a file that only Linux has, it does
 //! so under `cfg(linux_calls)`, and otherwise falls back to what POSIX offers, or returns an empty
 //! or `Unsupported` result. No code here is for macOS alone, so a Linux build with the feature
-//! `portable` runs the same code as a macOS build. `docs/reference/platforms.md` lists what the
-//! fallbacks lack.
+//! `portable` runs the same code as a macOS build. With the fallbacks:
+//!
+//! - The open file limit is raised to 10,240 instead of the hard limit. A higher `ulimit -n` is
+//!   kept.
+//! - Startup and the log tools are slower, because they read the unused, sparse parts of
+//!   transaction logs instead of skipping them. Skipping is unsafe, because APFS has been seen to
+//!   report data as a hole.
+//! - The server does not preallocate transaction logs in the background, delete large files in
+//!   steps, or evict old logs from the page cache. Snapshots are fsynced every 8 MiB under load,
+//!   and are verified from the page cache instead of the disk.
+//! - After a crash, startup always copies the last transaction log.
+//! - The server does not use huge pages, return freed memory explicitly, or detect container memory
+//!   limits.
+//! - The server does not limit how much unsent output the kernel buffers per client; on Linux,
+//!   nearby clients get 128 KiB.
+//! - TLS handshakes run at the same CPU priority as requests, instead of a lower one.
+//! - The system's TCP backoff and timeouts apply between servers. Writes may stall for up to twice
+//!   the length of a network outage, and servers may rejoin more slowly.
+//! - `kill -3` prints the server's state without a thread dump.
+//! - `/metrics` lacks `process_start_time_seconds`, `process_resident_memory_bytes` and
+//!   `process_virtual_memory_bytes`. `envi` shows all memory as free.
+//! - `preflight` cannot read the flags of a running ZooKeeper.
+//!
+//! `cargo test -p oxkeeper-kernel --features portable` tests each fallback. That does not cover
+//! Apple's kernel, or the macOS code in the standard library, `mio` and `rustix`.
 
 mod cgroup;
 pub mod exec;

@@ -2,6 +2,22 @@
 //!
 //! The crate performs no I/O. [`read`] recognises the format by the content, because Java also
 //! tolerates a wrong file extension. The crate `tls` reads the files and validates certificates.
+//!
+//! | format | supported variants |
+//! |---|---|
+//! | PKCS12 | files of keytool, OpenSSL, go-pkcs12 (cert-manager) and Bouncy Castle, in DER or BER, with the attributes that Windows adds. Encryption: none, AES-CBC, 3DES, DES, RC2, RC4. Checksum: none, SHA-1, SHA-2, PBMAC1 |
+//! | JKS, JCEKS | files of keytool and keystore-go (cert-manager). A certificate in them may have the type `X.509` or `X509`, and be DER or PEM |
+//! | BCFKS | files with Bouncy Castle's defaults: PBKDF2, AES-CCM and HMAC with SHA-2 |
+//! | PEM | certificates and a key in any order, with any text between them. The key is PKCS#8, plain or encrypted, or plain PKCS#1 or SEC 1 |
+//!
+//! - If a key store has several suitable keys, Oxkeeper presents the same one as Java, while it is
+//!   valid. In JKS that depends on the hash of the alias, not on file order.
+//! - In a PKCS12 store, the order of the certificates does not matter: Oxkeeper builds the chain
+//!   from issuer names and key identifiers. It does the same for a PEM file, unless the leaf
+//!   certificate comes first. Then it uses the order in the file.
+//! - If two trusted certificates share a subject (PEM) or alias, as after a CA renewal, both are
+//!   trusted. Java keeps only the last.
+//! - A PEM certificate that is truncated, or has `#` before every line, is skipped with a warning.
 
 #![forbid(unsafe_code)]
 

@@ -6,6 +6,22 @@
 //!
 //! A transaction log is *padded*: the file is longer than its records, and the rest reads as zeros.
 //! Padding is often a *hole*, a range of a sparse file that has no blocks on the disk.
+//!
+//! # Optional system calls
+//!
+//! Oxkeeper must work on any volume that ZooKeeper works on. It requires rename, and has fallbacks
+//! for the calls below. EINVAL, ENOSYS, EOPNOTSUPP, EPERM and EBADF count as unsupported; device
+//! errors are never ignored.
+//!
+//! | unsupported call | fallback |
+//! |---|---|
+//! | `flock` | warning; a second process is not locked out |
+//! | fsync of a directory (or an unreadable directory), or of a read-only descriptor | one warning |
+//! | extending `ftruncate` | write the last byte, as ZooKeeper does |
+//! | `statx` with birth times | copy the whole last log after a crash |
+//! | `SEEK_DATA` | read the padding |
+//! | `sync_file_range` | periodic fsyncs only |
+//! | `fadvise`, file leases | none; only speed is lost |
 
 pub mod atomic_file;
 pub(crate) mod chunk;

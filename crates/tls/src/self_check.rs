@@ -3,6 +3,12 @@
 //! Established quorum connections outlive a renewal, so a faulty certificate would otherwise go
 //! unnoticed until the next election. The check assumes that peers have this member's trust stores,
 //! CRLs and options.
+//!
+//! | Active chain | Renewed chain | Result |
+//! |---|---|---|
+//! | Passes or fails | Passes | Replaced |
+//! | Passes | Fails | Kept and retried, with a `certificate` warning; a reload is refused |
+//! | Fails | Fails | Replaced, with a `certificate` warning |
 
 use crate::context::Side;
 use crate::hostnames::matches_any;

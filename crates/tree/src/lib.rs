@@ -14,6 +14,22 @@
 //! 5. `txn`: applying transactions.
 //! 6. [`snapshot`]: reading and writing the body of a snapshot.
 //! 7. [`watches`]: watches and their index.
+//!
+//! # Layout in memory
+//!
+//! A znode occupies a 40-byte slot, and its data a cell in a page of equal-sized cells. Its name is
+//! stored only in its parent's child list, in `getChildren` wire format. A hash table of 4-byte ids
+//! maps `(parent, name)` to the slot, and rare fields live in a side table. All tables grow by
+//! segments. `cargo run --release -p oxkeeper-ledger --example memory` prints the memory per znode.
+//!
+//! A child's slot number is always above its parent's, so a linear scan writes a snapshot in the
+//! parent-first order that ZooKeeper needs. Each znode caches its digest. CRCs are linear, so a
+//! Stat change updates the digest without reading the data.
+//!
+//! Every write updates descendant counts and byte totals in all ancestors, so
+//! `getAllChildrenNumber` and new quotas need no traversal. A path lookup starts from the deepest
+//! ancestor shared with the previous lookup. Child lists above 8 KiB or 64 names cache their order,
+//! at 8 bytes per name.
 
 #![forbid(unsafe_code)]
 

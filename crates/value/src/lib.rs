@@ -2,6 +2,21 @@
 //!
 //! A view cannot be converted back to the data. Decoding takes time in proportion to the data, so
 //! never call it while holding the core or tree lock.
+//!
+//! The first format that matches is used:
+//!
+//! | format | detected by | shown as |
+//! |---|---|---|
+//! | HBase | HBase's metadata prefix, or `PBUF` before a protobuf message | the process that wrote it, and the decoded contents |
+//! | JSON | a valid object or array | indented; numbers, escapes and keys stay as written |
+//! | Text | UTF-8 without bytes below 0x20, except tab, CR and LF | lines, without a byte order mark (BOM) |
+//! | Protobuf | valid fields from the first byte to the last, without groups | field numbers and values |
+//! | Binary | anything else, including compressed data and UTF-16 | hex with ASCII text |
+//!
+//! Without a schema, decoding is a guess. Short binary data can be valid protobuf by chance, and a
+//! message of printable bytes looks like text. Packed arrays are not unpacked, and `sint` fields
+//! show their ZigZag encoding. A comment after `#` gives another reading of a number, such as a
+//! float.
 
 #![forbid(unsafe_code)]
 

@@ -10,6 +10,32 @@
 //! A *round* is ZooKeeper's logical clock (`electionEpoch`). The *proposal* is the vote that this
 //! server currently supports. An *offer* is the epoch and last zxid with which a candidate stands
 //! for election. A server whose history has a *gap* has lost transactions, and votes with zxid -1.
+//!
+//! # Differences from ZooKeeper
+//!
+//! These shorten a failover:
+//!
+//! | case | ZooKeeper | Oxkeeper |
+//! |---|---|---|
+//! | the followers disconnect | the leader steps down within a tick | immediately |
+//! | a vote arrives before the receiver is LOOKING | resent after 200 or 400 ms | resent in reply to a worse vote |
+//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree |
+//! | a later round starts during that wait | ignored | joined |
+//! | reconnecting to a new leader | every 100 ms | after 10, 20, 40, 80, then 100 ms |
+//! | DNS does not answer | last address used after the resolver's timeout | after 250 ms |
+//!
+//! These prevent failed elections:
+//!
+//! - With hierarchical quorums, a server with weight 0 can be elected if the pending configuration
+//!   gives it weight and no weighted server is as up to date. Otherwise an election during a change
+//!   of groups could fail permanently.
+//! - An observer may have accepted a new epoch from a leader that failed before it started that
+//!   epoch. In ZooKeeper, it then cannot follow a leader with a lower epoch. In Oxkeeper it can,
+//!   unless its data is from a later epoch than the leader's.
+//! - An observer does not reply to a LOOKING voter in an earlier election round, and polls all
+//!   voters again after 200 ms. In ZooKeeper the two exchange votes in a busy loop.
+//! - A leader that the oracle (`oraclePath`) allows to lead alone rereads the oracle file every 50
+//!   ms, so it notices promptly when that permission is revoked.
 
 mod decision;
 pub(crate) mod exclusions;

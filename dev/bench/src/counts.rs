@@ -4,6 +4,12 @@
 //! The server runs as usual, and one load after the other is sent to it. The counts are compared
 //! with those of a file, or written there, or compared with those of a server that offers the
 //! operations of ClickHouse Keeper.
+//!
+//! CI fails if a count is more than 10 % above `dev/bench/instructions.txt`. The threads that wake
+//! on timers (`SessionTracker`, `ResourceMonitor`, `DataFileMonitor` and `HugePageMover`) are not
+//! counted either, because their work grows with the duration of the run. The server always has two
+//! reactors. Counts then vary by about 2 % between a run at high priority and a starved one that
+//! takes ten times as long.
 
 use crate::command::Options;
 use crate::dataset;

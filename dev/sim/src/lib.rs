@@ -12,6 +12,58 @@
 //!
 //! Nothing here opens a socket or a file, starts a thread, or reads a clock, so the seed determines
 //! the run.
+//!
+//! # What is simulated and checked
+//!
+//! | area | simulated cases |
+//! |---|---|
+//! | ensembles | 3 or 5 voters, 2 with an oracle, observers, observer masters, weights, read-only mode, local sessions |
+//! | initial state | empty, one server that grows, a backup restored on old or new machines |
+//! | power loss | between any two disk operations, or targeted; unsynced data kept, lost or torn at 512 bytes |
+//! | disks | write and fsync errors, slow or full disks, corruption, separate log disks |
+//! | files | wiped, outdated or foreign directories; files deleted at run time, and power loss during their repair |
+//! | processes | crashes, pauses, slow transactions, clock drift and jumps, a model of ZooKeeper taking over |
+//! | network | one-way and two-way partitions, resets, blocked quorum ports, latency, sudden delay, limited bandwidth, a firewall that forgets idle connections |
+//! | clients | delayed requests of moved sessions, connection limits |
+//! | operations | reconfiguration, automatic scaling, server replacement, leadership transfer |
+//!
+//! One simulator run in six includes reloads. One in four uses the ClickHouse extensions, half of
+//! them with servers that sometimes run with the extensions disabled. One in three stresses flow
+//! control with up to 64 reactors, a tiny memory budget, full sockets and changing rate limits. One
+//! in twelve makes some faults ten times as frequent, so that they overlap with recovery.
+//!
+//! Simulated data loss affects one server at a time, and never the only copy. Where an operator
+//! must decide, a simulated operator follows the advice in the server's log.
+//!
+//! The simulator checks that:
+//!
+//! - All servers apply a prefix of the same transactions, with the same digests. Each epoch has one
+//!   leader and is accepted once per server.
+//! - Committed or acknowledged writes are durable on a quorum of the active configuration, and
+//!   synced data survives crashes.
+//! - A session's writes commit in order, and it reads the writes that it sent to the same server.
+//!   Reads after `sync` are linearizable.
+//! - An idle session lasts its timeout, and at most three ticks more unless a lease covers it. With
+//!   leases, a client is disconnected before its session expires (invariant
+//!   `disconnect-before-expiry`, checked in `dev/sim/src/lease_checker.rs`).
+//! - A write is resubmitted after at most one leader failure, and nothing is proposed after a
+//!   leadership transfer has named the successor.
+//! - Every disconnect has a permitted reason (`dev/sim/src/cluster/disconnects.rs`).
+//! - Reads, watches, ephemerals, containers and TTL znodes match a simple reference model
+//!   (`dev/sim/src/model.rs`).
+//! - All servers converge once the faults are repaired.
+//!
+//! For a sample of faults, the simulator leaves the fault in place and checks that a connected
+//! quorum resumes committing (`dev/sim/src/cluster/recovery.rs`). It must do so within `syncLimit`
+//! plus two ticks and 5 s. If a server was joining, `initLimit` replaces `syncLimit`. Each broken
+//! path of a partial partition adds another 5 s. Partial partitions with quorum groups or a blocked
+//! port are exempt.
+//!
+//! Each simulator run ends with one isolated fault, to check a documented availability guarantee
+//! (`dev/sim/src/cluster/quiet_phase.rs`). For example, a 500 ms pause, one bad link or a slow
+//! write must cause no election, and an unresponsive leader must be replaced within 1.5 s. Before
+//! that fault, every member must hold a lease. Some runs also restart an observer across a leader
+//! change; only there does the network repeat old votes on new connections, as real servers do.
 
 #![forbid(unsafe_code)]
 

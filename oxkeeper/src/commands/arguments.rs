@@ -87,7 +87,8 @@ pub(super) fn server(command: Command) -> Command {
         )
         .after_help(
             "Without arguments, runs a standalone server on port 2181 with its data in ./data, \
-             unless the installed zoo.cfg makes this host an ensemble member on that port. \
+             unless the installed zoo.cfg makes this host an ensemble member on that port; it \
+             looks in conf beside the binary's directory, and in /etc/zookeeper/conf. \
              -Dkey=value sets an option that is not in zoo.cfg; SERVER_JVMFLAGS and JVMFLAGS may \
              contain such flags too. For all options, see man zoo.cfg or \
              docs/reference/configuration.md. To check a configuration, run `oxkeeper preflight`.",
@@ -141,7 +142,13 @@ pub(super) fn status(command: Command) -> Command {
              voters that may still fail, and the problems that Oxkeeper servers report, with their \
              duration and remedy. The exit code is 1 if any server is not serving reads and \
              writes, or on a split brain: one server lists another as a member, but that one has \
-             a different leader or runs standalone.\n\n{}",
+             a different leader or runs standalone.\n\n\
+             With --cluster, a server.N line without a client port is tried on the port that you \
+             gave, unless several servers share its host. The exit code is 1 if a member is not \
+             found.\n\nWith --json, the object has ok, fault_tolerance, split_brain, warnings and \
+             servers. Each server has server, ok, state (serving, not-serving or down), error, \
+             mode, version, zxid, id, voter, lag, connections, nodes, latency_ms (min, avg, max) \
+             and health, the response of /api/health. Unknown values are null.\n\n{}",
             security::HELP
         ))
 }
@@ -255,8 +262,20 @@ pub(super) fn history(command: Command) -> Command {
             "WHEN is a zxid (0x100000005) or a time: 2026-11-23T03:45:32Z (local time if it has \
              no zone), `yesterday 14:30`, `2h`, `10m ago`, or a time printed by any command. This \
              command only reads files, so the server may be running; ZooKeeper's files work too. \
-             The exit code is 1 if the files do not cover the request or a log is corrupt.\n\nTo \
-             undo a deleteall:\n  oxkeeper history --config zoo.cfg --export --before 0x2a /app \
+             The exit code is 1 if the files do not cover the request or a log is corrupt.\n\n\
+             Times are those of the leader's clock, and may also be dates or Unix times. \
+             Ambiguous ones, such as 01/02/2026, are rejected. --since and --until are inclusive, \
+             and --at selects the last transaction at or before the time. Among downloaded \
+             snapshots, --before selects the newest earlier one, and --at needs an exact match. \
+             The directory of --clients-from must include that member's newest log.\n\nWith \
+             --json, each line has a type. begin and end have zxid, time and timeMs, and end also \
+             changes. change adds operation, path, session, client, identities, size and multi, \
+             and where they apply version, aclVersion, acl, ephemeral, container, ttlMs, \
+             timeoutMs, sessionEnd, operator, error, code, data or dataBase64, before and \
+             difference. note has time, timeMs, session, operation, and client, identities or \
+             operator. gap has after, afterMs, before, beforeMs, cause and message. remark and \
+             error have message.\n\n\
+             To undo a deleteall:\n  oxkeeper history --config zoo.cfg --export --before 0x2a /app \
              >app.json\n  oxkeeper cli import --skip-existing app.json /app\n\nTo restore one \
              value:\n  oxkeeper history --config zoo.cfg --export --only --before 0x2a /app \
              >one.json\n  oxkeeper cli import -f --keep-acls one.json /app",
@@ -290,6 +309,10 @@ pub(super) fn txnlog(command: Command) -> Command {
                 .conflicts_with_all(["dump", "recover", "chop"]),
         )
         .arg(files("log.<zxid>"))
+        .after_help(
+            "--chop and --recover write a new file beside the original. A server would read it as \
+             a transaction log, so work on copies outside the data directory.",
+        )
 }
 
 pub(super) fn snapshot(command: Command) -> Command {
@@ -385,7 +408,14 @@ pub(super) fn backup(command: Command) -> Command {
              downloaded, verified and saved as snapshot-TIME-ZXID.snap. This needs all \
              permissions on /. A failed download leaves older backups unchanged. If the zxid has \
              fallen, the snapshot is saved, --retain no longer applies to the earlier ones, and \
-             the exit code is 3.",
+             the exit code is 3.\n\n\
+             --retain deletes old files only after a new snapshot has been copied. If it cannot \
+             delete one, the exit code is 1.\n\n--once verifies the newest snapshot and the logs \
+             after it, and may need memory for the whole tree. Only `restore --check` verifies \
+             older states and every digest. Corrupt files are named on standard error. If a \
+             server's log is corrupt, the backup continues from its next snapshot.\n\nOther users \
+             can read a copy only if they can read all source files. To give a group access, set \
+             the target directory's group to the source's, with the setgid bit.",
         )
 }
 
@@ -454,6 +484,11 @@ pub(super) fn restore(command: Command) -> Command {
                 .conflicts_with_all(["to", "config", "member", "move-aside"]),
         )
         .arg(switch("ignore-digests", "Restore despite a digest mismatch or a fuzzy snapshot"))
+        .after_help(
+            "A time inside a gap of the backup is refused, and the message gives the nearest \
+             points. A time after its end restores the newest state, with a warning. Run as root, \
+             restore gives each new file the owner and group of its parent directory.",
+        )
 }
 
 pub(super) fn cleanup(command: Command) -> Command {

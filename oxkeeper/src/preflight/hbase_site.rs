@@ -1,4 +1,7 @@
 //! Derives the ZooKeeper options of an `HQuorumPeer` from hbase-site.xml and HBase's defaults.
+//!
+//! It reads the first `hbase-site.xml` in a directory on the class path, but neither included XML
+//! files nor `core-site.xml`.
 
 use super::running::Entries;
 use oxkeeper_java_text::encoding;

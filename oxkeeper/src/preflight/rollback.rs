@@ -3,6 +3,8 @@
 //!
 //! Options that ZooKeeper ignores without such a failure are not reported. The black-box tests of
 //! `deployment::rollback_check` compare the rules with the real releases.
+//!
+//! The rules are those of 3.4.14, 3.5.10, 3.6.4, 3.7.2, 3.8.0, 3.9.6 and 3.10.0 on Java 17.
 
 mod members;
 mod sasl;

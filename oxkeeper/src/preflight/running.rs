@@ -1,4 +1,7 @@
 //! Finds the process of the server that a configuration replaces, and reads its flags and options.
+//!
+//! The process is a ZooKeeper, `HQuorumPeer` or Oxkeeper server with the same `zoo.cfg`, else the
+//! same `dataDir`, else the same client port. This needs Linux.
 
 use super::hbase_site;
 use oxkeeper_config::PartialConfig;

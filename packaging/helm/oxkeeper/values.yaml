@@ -1,4 +1,5 @@
-# docs/reference/chart.md explains these values. values.schema.json rejects all others.
+# docs/reference/chart.md has the Secrets and limits. values.schema.json rejects all other values, except
+# `global` and `enabled`, which a subchart gets.
 
 # The number of servers: 3 survive the loss of one, and 5 the loss of two.
 members: 3
@@ -11,13 +12,15 @@ sizeSignal:
   # How long an upgrade waits for the ensemble to shrink. Keep it below Helm's --timeout.
   timeoutSeconds: 240
 
-# How long a pod must be ready before a rollout continues.
+# How long a pod must be ready before a rollout continues. Kubernetes 1.33.4 ignores it for this
+# StatefulSet, and 1.34.3 honours it.
 minReadySeconds: 0
 
 # The name of the StatefulSet and of the client Service. The release's name if empty.
 fullnameOverride: ""
 
-# With a domain such as cluster.local, the members have fully qualified names.
+# With a domain such as cluster.local, the members have fully qualified names. Curator needs them in other
+# namespaces.
 clusterDomain: ""
 
 image:
@@ -41,6 +44,7 @@ storage:
     className: ""
 
 # Options of zoo.cfg, such as `maxClientCnxns: 200` or `audit.enable: true`. They replace those of the chart.
+# Lists are joined with commas, and $(VARIABLE) is expanded.
 options: {}
 
 # Each Secret has tls.crt, tls.key and ca.crt, as cert-manager writes them. Renewals need no restart.
@@ -84,13 +88,14 @@ resources:
     cpu: 100m
     memory: 256Mi
 
-# Whether the members are spread evenly: preferred, required or none.
+# Whether the members are spread evenly: preferred, required or none. With required, pods stay pending if
+# the nodes lack the label.
 spread:
   nodes: preferred
   zones: preferred
 
 # With true, the cluster chooses user and groups, as OpenShift demands. With false they are 1000.
-# auto is true on OpenShift.
+# auto is true on OpenShift, except in `helm template`.
 arbitraryUser: auto
 
 # The client Service.
@@ -124,6 +129,7 @@ backup:
   extraVolumeMounts: []
 
 # Restores a snapshot to an empty data volume, with members=1. A volume with data is never changed.
+# Backups are suspended meanwhile.
 restore:
   # A file name on the claim, or `latest`.
   snapshot: ""

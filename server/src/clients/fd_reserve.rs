@@ -4,6 +4,18 @@
 //! Once clients have used their share, new client connections are closed so that they fail over to
 //! another server. Four-letter commands still work on the plaintext port, because health probes
 //! depend on them. To tell the two apart, a few connections wait here for their first bytes.
+//!
+//! Idle HTTP connections, and peers that have not yet identified themselves, may use at most an
+//! eighth of the open file limit per port. When a port is at its limit, a new connection evicts the
+//! slowest HTTP client or the oldest unidentified peer. The limits tighten as file descriptors run
+//! out:
+//!
+//! - When only the reserve is left, each HTTP, quorum and election port may use a sixteenth of it
+//!   for waiting connections, but at least 4 descriptors.
+//! - When half of the reserve is used, four-letter commands with long responses, such as `cons`,
+//!   are refused.
+//! - The last quarter of the reserve is kept for data files. All four-letter commands then fail,
+//!   and each port keeps only its newest waiting connection.
 
 use log::warn;
 use oxkeeper_monitor::four_letter::{Command, has_long_response};

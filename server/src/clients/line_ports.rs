@@ -6,6 +6,19 @@
 //!
 //! In this file, a *line* is that `server.N` line of the ensemble's configuration. It can name a
 //! plaintext and a TLS client port, and a reconfiguration can change both.
+//!
+//! With a TLS port in a `server.N` line, Oxkeeper differs from ZooKeeper 3.10.0 as follows:
+//!
+//! | case | ZooKeeper | Oxkeeper |
+//! |---|---|---|
+//! | `secureClientPort` differs from the line | exits at startup; after a reconfiguration, the line applies | the option applies, with a warning |
+//! | `secureClientPort` equals a line's port that has an address | listens on that address | listens on `secureClientPortAddress`, or else on all addresses with a warning |
+//! | `secureClientPort` after a reconfiguration | removed from `zoo.cfg` | stays |
+//! | the first such line in a `reconfig` | accepted | needs `oxkeeper.compatibleWith=3.10` |
+//! | a reconfiguration adds the port | serves after the next election | serves at once |
+//! | the new port is taken | closes the old port, and does not retry | keeps the old port, warns and retries |
+//! | a line loses both client ports | closes both, judging by its source | keeps the plaintext port, as 3.9 does |
+//! | a fourth field, as in `;2181;2281;5` | accepted | rejected |
 
 use crate::clients::tasks::{PortChange, PortKind, ReactorTask, TaskQueues};
 use crate::dispatch::secure_port::SecurePortFailure;

@@ -10,6 +10,16 @@
 //!
 //! A connection is identified by its *slot*, an index that the front assigns and reuses. The slot
 //! is also the connection's poll token.
+//!
+//! | work | budget | remaining work |
+//! |---|---|---|
+//! | one connection's requests | 1 ms, plus the current request | deferred; the connection now counts as heavy |
+//! | all light connections | 5 ms | stay queued |
+//! | all heavy connections | 2 ms | stay queued |
+//! | reads unblocked by a write | 1 ms | use their connection's budget, as all large reads do |
+//! | output below 32 KiB | 3 ms | joins the large output queue |
+//! | large output | 3 ms; 1 MiB per connection | round-robin |
+//! | removing closed connections' watches | 1 ms | slot stays reserved; events are dropped |
 
 mod accepting;
 mod direct_reply;

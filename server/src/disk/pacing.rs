@@ -1,5 +1,15 @@
 //! Throttles background I/O (snapshots and purging) while clients are writing, so that it does not
 //! delay the fsyncs of the transaction log.
+//!
+//! Snapshots run at full speed when the server has no quorum, or has applied no transaction for a
+//! second.
+//!
+//! | | throttled | full speed |
+//! |---|---|---|
+//! | chunk size | 256 KiB to 2 MiB, by measured latency | 8 MiB |
+//! | chunks in flight | 1 | 2 |
+//! | fsync | every 8 MiB, and at the end | every 128 MiB, and at the end |
+//! | pauses while writing and verifying | proportional to the work | none |
 
 use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_proto::Zxid;

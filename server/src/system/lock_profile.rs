@@ -3,6 +3,29 @@
 //!
 //! Each measurement costs two system calls, so it requires `OXKEEPER_MEASURE_HOLDS=1`. `mntr`
 //! prints the results, and `srst` resets them.
+//!
+//! These are the bounds that it measures:
+//!
+//! | operation | work per lock hold |
+//! |---|---|
+//! | simple reads, watch operations, `sync`, `multiRead` | the request and response; data from 8 KiB is not copied |
+//! | `getAllChildrenNumber`, creating a quota | one path lookup |
+//! | `getChildren` | one copy of the list, shared until it changes |
+//! | `getEphemerals` | the session's ephemerals |
+//! | `setWatches` | 32 KiB of paths |
+//! | single writes | the request, and one step per watcher |
+//! | `multi`, `closeSession` | one transaction, or a batch of 2,048 znodes |
+//! | session expiry | 2,048 znodes or 256 sessions, rounded up to a whole session |
+//! | a learner's session report | leader: 2,048 sessions; learner: 12 bytes per session, up to one packet |
+//! | extending all sessions after a pause | constant |
+//! | container and TTL cleanup | 8,192 znodes scanned, or 256 deleted |
+//! | snapshot | 64 KiB and one znode |
+//! | memory compaction | 4,096 znodes or 16 MiB |
+//! | growing the znode and ACL tables | 560 entries |
+//! | health, purge, backup, history | no tree traversal; files are read without locks |
+//! | `cons`, `stat`, `crst`, `clts`, `wchc`, `wchp`, `dump`, quota metrics, `shed_connections`, and their HTTP and console forms | 2,048 entries, or all watchers of one path |
+//! | other four-letter commands and probes | constant |
+//! | console znode and client pages | a slice; child names are copied 64 KiB at a time and sorted without the lock; the search for the largest stops at 300,000 znodes |
 
 use crate::system::locks::unpoisoned;
 use rustix::time::{ClockId, clock_gettime};

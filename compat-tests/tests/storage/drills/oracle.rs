@@ -1,4 +1,30 @@
 //! Decides which writes the servers must have, given the files that they have lost.
+//!
+//! A server has *lost its files* if it was wiped or restored, or if files were deleted and it
+//! reported no repair. The log line `Data files are intact again` is such a report. So is exit code
+//! 0, unless the server had no permission to read its directory.
+//!
+//! | lost in a round | recovery | writes that must survive |
+//! |---|---|---|
+//! | nothing | free space, `chown`, start | all acknowledged |
+//! | one of three, wiped or restored | also resynchronise it, if it cannot join | all acknowledged |
+//! | one of three, unrepaired | also resynchronise a diverged member | those of earlier rounds, and those after the loss |
+//! | two of three, wiped or restored | rebuild from the third | those of earlier rounds |
+//! | two of three, any unrepaired | rebuild from the third | those after the rebuild |
+//! | all, or the only server | restore the backup or rescue snapshot | those in it; later ones must be gone |
+//!
+//! The weaker rules for ensembles follow from the limits of detecting lost data. In addition:
+//!
+//! - A server that has lost no files starts and serves again; only after a move may it need a new
+//!   `myid`. No server or tool crashes.
+//! - All servers have the same writes, including unacknowledged ones.
+//! - Writes continue on a quorum without faults, and on all servers if directories were only moved
+//!   or given to root.
+//! - A server with a moved, wiped or unreadable directory reports `files-damaged`, and refuses a
+//!   reload without advice to restart. It never undoes a wipe.
+//! - Backups, purges and reloads succeed while there is no fault.
+//!
+//! Drills do not cover power loss, partitions or reconfiguration; the simulator does.
 
 use std::ops::Range;
 

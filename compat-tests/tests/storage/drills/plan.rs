@@ -1,4 +1,20 @@
 //! Generates a drill from a seed: the layout of the servers, and the operator's actions.
+//!
+//! A drill has one or three servers, with or without `dataLogDir` and `reconfigEnabled`, and a
+//! `snapCount` of 40, 300 or 100,000. After a backup, it has up to three rounds of overlapping
+//! actions, on one server or on all:
+//!
+//! | subject | actions |
+//! |---|---|
+//! | disks | fill, free |
+//! | directories | `mv`, `chown` and back, rename `version-2`, delete and recreate |
+//! | files | delete a log, a snapshot, a metadata file, all files or `version-2`; purge |
+//! | copies | `cp -r`, `cp -al`, `backup --once`, `backup --server` |
+//! | restores | one server, all, or one with the others wiped; on old or new machines; `--bump-epoch`, `--expire-sessions` |
+//! | processes | stop, kill, start, restart, reload |
+//!
+//! Each round ends with the runbooks' steps and a check of every server's data. Finally all servers
+//! are stopped or killed, started, and checked again.
 
 use oxkeeper_testkit::Rng;
 

@@ -1,4 +1,13 @@
 //! Describes a disagreement about quorum TLS, for the health check and for `preflight`.
+//!
+//! A server that has had no leader for 1.5 s probes the election port of each voter that it is not
+//! connected to, and repeats this every 15 s. It reports `quorum-tls` if a port accepts only TLS
+//! while this server uses plaintext, or the reverse. `oxkeeper preflight` probes all other voters
+//! once, and prints a warning. ZooKeeper logs each probe as an invalid packet, or as a failed
+//! handshake or authentication.
+//!
+//! The probes do not check certificates or SASL credentials, and a voter with `portUnification`
+//! passes them.
 
 use oxkeeper_zab::Sid;
 

@@ -3,6 +3,22 @@
 //!
 //! The *pressure* is how much of the budget is used. A *steady reader* is a client that keeps
 //! reading a backlog of replies; `flow/eviction.rs` closes it only above the *reader ceiling*.
+//!
+//! As unsent output grows, the server first stops reading from connections with a backlog, then
+//! delays large responses and closes connections:
+//!
+//! | usage / budget | unsent bytes that pause a connection | responses delayed above | connections closed |
+//! |---|---|---|---|
+//! | up to 0.5 | 1 MiB | | |
+//! | up to 1 | 64 KiB | | |
+//! | up to 2 | 4 KiB | 1 MiB | stalled |
+//! | up to 3 | 4 KiB | 1 MiB | lagging |
+//! | above 3 | 4 KiB | 1 MiB | any |
+//!
+//! From twice the budget, each reactor also paces responses above 64 KiB to 2 MB/s; a lone response
+//! is not delayed. No response waits longer than a quarter of the session timeout, and `getData`
+//! and `setWatches` never wait. Above half the budget, full sockets lose their `TCP_NOTSENT_LOWAT`
+//! limit, so that the kernel buffers more.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, SeededState};

@@ -19,6 +19,17 @@
 //! | `core::clickhouse` | what the leader can execute |
 //!
 //! `docs/internals/requests.md` has the invariants.
+//!
+//! # ACLs and accounting
+//!
+//! The extensions check ACLs like ZooKeeper's own operations. A filtered list needs READ on the
+//! parent and on each child. A recursive delete needs DELETE on the parent of each deleted znode.
+//! `create_if_not_exists` on an existing znode and `check_not_exists` without a version need no
+//! permission, because `exists` reveals as much.
+//!
+//! Quotas, watches and the audit log treat each created or deleted znode as a separate operation,
+//! and ignore operations that change nothing. Rate limits count each operation and each deleted
+//! znode. A rate limit for a path covers only recursive deletes that start at or below its path.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::clickhouse::{FLAGS_PATH, Features};

@@ -2,6 +2,16 @@
 //!
 //! It holds a [`CleanMarker`] after the log was closed, and a [`SyncProof`] while it is open.
 //! Releases up to 0.3.0 cannot parse a proof, and so correctly treat the log as not closed.
+//!
+//! ```text
+//! oxkeeper.synced 1
+//! FIRST_ZXID INODE BIRTH_TIME END_OFFSET HASH
+//! CHECKSUM
+//! ```
+//!
+//! The hash covers the checksum of every record before the offset. A log that was copied, recreated
+//! or changed therefore does not match, even if its inode number was reused. There is no proof
+//! without birth times, or for the open log with `forceSync=no`.
 
 use super::checksum;
 use crate::disk::{DiskRef, FileId};

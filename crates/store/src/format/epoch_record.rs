@@ -1,4 +1,23 @@
 //! The formats of `oxkeeper.epochs`, `acceptedEpoch` and `currentEpoch`.
+//!
+//! These are the keys of `oxkeeper.epochs`:
+//!
+//! | key | meaning | written |
+//! |---|---|---|
+//! | `server` | server id | at startup, if changed |
+//! | `accepted` | accepted epoch | after `acceptedEpoch` |
+//! | `next` | upcoming value of `currentEpoch` | with `accepted`, and before `acceptedEpoch` if the log may have a hole; again before `currentEpoch` if it differs; reset at startup, unless `currentEpoch.tmp` exists |
+//! | `current` | current epoch | with the next update after `currentEpoch` |
+//! | `standing` | `whole` once the server has synchronised or led; otherwise `new` | `whole` with `current`; `new` before the first epoch file, before a restore, and in standalone mode |
+//! | `held` | zxid and hash of the last transaction known to be committed and locally durable | when serving starts, after each snapshot, every 10 s during writes (skipped once while joining a leader), at shutdown; never with `forceSync=no` |
+//! | `lost` | first zxid of a log deleted at run time | with `held`, until a snapshot covers it |
+//! | `utf8_epoch` | last epoch in which a transaction's digest matched while a non-ASCII path existed | when it grows, at the same moments as `held`, also with `forceSync=no`; removed by a restore and in standalone mode |
+//! | `begin` | zxid and hash of each epoch's first transaction, for up to 256 latest epochs; zxid 0 means an empty start, and hash 0 a restore point | with `held`; a restore point at startup |
+//!
+//! Format 2 of `oxkeeper.epochs` has the line `oxkeeper.epochs 2`, one line per key, and an
+//! Adler-32 checksum. Unknown keys are ignored. Format 1 is one line with `accepted`, `current`,
+//! optionally `next`, and a checksum; a server that finds it assumes complete data (`whole`) and an
+//! unknown last committed zxid. A server that knows only format 1 treats format 2 as missing.
 
 use super::checksum;
 use oxkeeper_proto::lineage::{EpochStarts, Mark, Milestone};

@@ -13,6 +13,49 @@
 //!
 //! The record is one file that is replaced atomically, and it never claims more than is durable: it
 //! names a log after that log's fsync, and stops naming it before the log is removed.
+//!
+//! # Format
+//!
+//! ```text
+//! oxkeeper.logdir 1
+//! dataDir /var/lib/zookeeper
+//! dataLogDir /mnt/log
+//! open 100000001
+//! CHECKSUM
+//! ```
+//!
+//! Unknown keys are ignored, and a corrupt file counts as missing.
+//!
+//! | state line | meaning | written |
+//! |---|---|---|
+//! | none | no log yet | at a start without logs; before replaced data is moved aside; after a repair that covers all logs |
+//! | `open Z` | `log.Z` exists; the last zxid is unknown | after the first log fsync of a run or repair (even with `forceSync=no`), before the acknowledgement |
+//! | `closed Z E` | `log.Z` exists; the last zxid is E | at startup and clean shutdown; before truncation; after replacement |
+//! | `restored S T` | `snapshot.S` was restored at time T | by `oxkeeper restore`, even without `dataLogDir` |
+//!
+//! `oxkeeper.logdir` records only the first log of a run, so log rolls never wait for the snapshot
+//! disk. A failure to write the file is only a warning.
+//!
+//! To decide whether logs are missing from `dataLogDir`, the server applies the first matching
+//! rule. Z, E, S and T are the values of the state line in `oxkeeper.logdir`.
+//!
+//! 1. Without a snapshot, the directory counts as deliberately wiped.
+//! 2. Without `oxkeeper.logdir`, as after ZooKeeper or 0.1.0, logs count as missing if there are
+//!    none and the recorded last committed zxid is newer than the snapshot.
+//! 3. Existing logs are accepted if ZooKeeper has since accepted an epoch here, because its leader
+//!    may have truncated them.
+//! 4. In state `restored`, with S still the newest snapshot, startup fails if the next transaction
+//!    is older than T or in a log that spans S. Such logs predate the restore.
+//! 5. The directory is accepted if `log.Z` is present or moved aside, or if it was purged: a
+//!    snapshot covers Z and later logs exist.
+//! 6. In state `closed`, the directory is accepted if a snapshot reaches the last zxid E, because
+//!    no transaction is then lost.
+//! 7. Otherwise, in state `open` or `closed`, logs are missing. A standalone server does not start,
+//!    and an ensemble member needs a snapshot before it can vote.
+//!
+//! The `initialize` file overrides the log directory check for one start. ZooKeeper does not update
+//! `oxkeeper.logdir`, so a log disk lost between a ZooKeeper run and the next Oxkeeper start may go
+//! unnoticed.
 
 use crate::disk::atomic_file::write_atomically;
 use crate::disk::{Directories, DiskRef, Entry};

@@ -3,6 +3,9 @@
 //!
 //! `parts` takes the samples, and `tables` renders them. Each sample is saved at once and a failure
 //! does not stop the run, so nothing measured is lost.
+//!
+//! Only `dev/bench/samples.tsv` has the previous release's figures. To repeat a failed part, name
+//! it, as in `release tls`. For `builds`, build the other binary with `--profile shipped` too.
 
 mod loads;
 mod memory;

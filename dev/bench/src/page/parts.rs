@@ -1,5 +1,56 @@
-//! The parts of the published run. `docs/reference/benchmarks.md` states their method, and must
-//! change with them.
+//! The parts of the published run, and their method. `docs/performance.md` summarises it.
+//!
+//! **Settings.** All servers get the same `zoo.cfg`, with `tickTime=2000` and no AdminServer.
+//! Ensembles have `syncLimit=5`, `initLimit=60` (10 for failover) and no connection limit. The JVM
+//! uses G1, with a heap of 3 GB for the loads and recovery, and 1 GB for memory and failover.
+//!
+//! **Ratios.** A ratio is the quotient of the two printed medians. Its range is that of the same
+//! quotient in the single rounds.
+//!
+//! **Loads.** All ensembles run at the same time and are loaded in turn for 2 s, starting with
+//! another one in each round. Samples this short can miss rare pauses. Sessions are spread over all
+//! three servers. Small requests are `getData` and `setData` on 1,000 znodes.
+//!
+//! **Applications.** In service discovery, 200 watchers list 200 instances after each change. The
+//! lock load sends Curator's requests for 250 contenders. The large reads come from 48 sessions,
+//! and the large writes from 12. The first 0.5 s of large writes, in which Oxkeeper stops
+//! zero-filling its log, is not measured.
+//!
+//! **Warm-up.** ZooKeeper first runs the measured loads for 90 s; 120 s with TLS, and 50 s with the
+//! 2 ms fsync. Each warm-up step and each sample waits for an idle machine, so that the JIT
+//! compiler can finish; a sample fails if that takes over 30 s. On few cores it still takes CPU
+//! time from some of ZooKeeper's samples. Each failover uses a new ensemble, which for ZooKeeper
+//! first takes writes for 5 s. Memory, restart and recovery have no warm-up beyond writing their
+//! data.
+//!
+//! **CPU and device bytes.** CPU is user and system time, without the JIT compiler. Idle CPU is
+//! measured after the loads. Device bytes are all writes to the block device, including file system
+//! metadata.
+//!
+//! **Echo server.** It has one thread and no tree. It parses ZooKeeper's framing, and answers with
+//! replies of the right length.
+//!
+//! **Memory.** The first two rows use a standalone server. In the others, a follower holds 20,000
+//! values of 20 kB. It is killed, misses a write to each value, and rejoins. Then all values are
+//! rewritten with another length, and its memory is read at least 30 s later.
+//!
+//! **Slow disk.** The preloaded library `dev/bench/slow_disk.c` delays each server's fsyncs. The
+//! files are in memory. For recovery, znodes have 10 kB.
+//!
+//! **TLS.** Client and quorum connections use mutual TLS with P-256 keys, and ZooKeeper uses Netty.
+//! Handshakes are not measured.
+//!
+//! **Restart and reload.** One 30 kB znode is overwritten 20,000 times, which is too few for a
+//! snapshot. The restart follows `kill -9`, and lasts until the first session. Oxkeeper evicts such
+//! a log from the page cache, so it mostly reads from the disk. The reload pause is the slowest
+//! request of a client that reads every millisecond.
+//!
+//! **Raw samples.** `other CPU %` is the share of the machine used by anything else, including the
+//! JIT compiler. `machine paused %` is the time during which a sleeping thread could not wake up,
+//! for example because the host throttled the virtual machine. `slowest fsync ms` comes from a
+//! probe that overwrites a file of its own on the real disk every 25 ms, during each sample except
+//! those of memory and idle CPU. That adds up to 160 kB/s to the device bytes. A stall that the
+//! probe does not share is the server's.
 
 use super::loads::*;
 use super::{ECHO, Recorder, memory};

@@ -37,9 +37,37 @@ fn readme(samples: &Samples) -> Vec<Section> {
 
     let rows = HEADLINES.map(|(label, workload, metric)| {
         let layout = if metric == Metric::Megabytes { &single } else { &repeated };
-        (label, layout.row(workload, metric))
+        let [zookeeper, oxkeeper] = [ZOOKEEPER, OXKEEPER]
+            .map(|server| samples.of_workload(workload).values(server, metric.title()));
+        let factor = factor(as_printed(median(&zookeeper)), as_printed(median(&oxkeeper)), metric);
+        (label, vec![layout.cell(&zookeeper), layout.cell(&oxkeeper), factor])
     });
-    vec![("ensemble", table("", &repeated.columns(), rows))]
+    vec![("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Difference"], rows))]
+}
+
+/// Describes Oxkeeper's figure relative to ZooKeeper's, as in `55× shorter`.
+fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
+    let [lower, higher] = match metric {
+        Metric::Milliseconds | Metric::P50Us => ["shorter", "longer"],
+        Metric::PerSecond | Metric::Disconnected => ["fewer", "more"],
+        _ => ["less", "more"],
+    };
+    let (factor, word) = if oxkeeper < zookeeper {
+        (zookeeper / oxkeeper, lower)
+    } else {
+        (oxkeeper / zookeeper, higher)
+    };
+
+    if factor.is_nan() {
+        "-".to_owned()
+    } else if oxkeeper == 0.0 {
+        "none".to_owned()
+    } else if factor < 1.05 {
+        "the same".to_owned()
+    } else {
+        let decimals = usize::from(factor < 10.0);
+        format!("{factor:.decimals$}× {word}")
+    }
 }
 
 fn performance(samples: &Samples) -> Vec<Section> {
@@ -162,5 +190,15 @@ mod tests {
 
         let layout = Layout { samples: &samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: 1 };
         assert_eq!(layout.row(CRASH, Metric::Milliseconds), ["1,330", "10.1", "0.00759"]);
+    }
+
+    #[test]
+    fn the_readme_gives_one_factor_and_its_direction() {
+        assert_eq!(factor(1420.0, 25.6, Metric::Milliseconds), "55× shorter");
+        assert_eq!(factor(5.81, 18.9, Metric::ServerCpuMs), "3.3× more");
+        assert_eq!(factor(300.0, 100.0, Metric::PerSecond), "3.0× fewer");
+        assert_eq!(factor(100.0, 101.0, Metric::PerSecond), "the same");
+        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "none");
+        assert_eq!(factor(f64::NAN, 0.0, Metric::Disconnected), "-");
     }
 }

@@ -1,4 +1,6 @@
 //! Well-behaved clients beside a noisy one: how long they wait, and whether they are dropped.
+//!
+//! Two read and two write, every 20 ms and with a session timeout of 4 s.
 
 use crate::dataset::DATA;
 use crate::frame::{self, op};

@@ -1,4 +1,11 @@
 //! The steps that CI omits. The release check and the soak share them, and test the shipped build.
+//!
+//! | result | meaning | in the next invocation |
+//! |---|---|---|
+//! | `ok` | passed | runs only with `--only` |
+//! | `FAILED` | failed, timed out, or its prerequisites could not be installed | runs only with `--only` |
+//! | `skipped` | the machine lacks micromamba, helm, XFS, huge pages, or the namespaces for Kubernetes | runs if it can |
+//! | `not run` | not reached, interrupted, or its build failed | runs |
 
 use std::fs;
 use std::path::Path;

@@ -18,7 +18,7 @@ const BLESS: &str = "OXKEEPER_BLESS=1 cargo test -p oxkeeper --test binary manua
 const COMMANDS: &str = "\
 # Commands
 
-Every command prints its section with `-h` or `--help`. [Tools](tools.md) describes their behaviour in detail.
+Every command prints its section with `-h` or `--help`. [Tools](tools.md) has examples.
 The commands of `oxkeeper cli` have [their own page](shell.md).
 ";
 
@@ -26,8 +26,7 @@ const SHELL: &str = "\
 # Shell commands
 
 This is what `help COMMAND` and `COMMAND --help` print in `oxkeeper cli`. Type the examples at its prompt,
-or append them to `oxkeeper cli -server HOST:PORT`. [Tools](tools.md#cli) covers scripting and Ctrl-C,
-and has the details of [`find` and `du`](tools.md#find-and-du).
+or append them to `oxkeeper cli -server HOST:PORT`. [Tools](tools.md#cli) covers scripting and Ctrl-C.
 ";
 
 const METRICS: &str = "\

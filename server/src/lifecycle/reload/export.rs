@@ -1,6 +1,26 @@
 //! The first half of a reload, in the old binary. It verifies the data files and the new binary,
 //! checks that all sessions can survive the estimated pause, transfers leadership if necessary,
 //! quiesces the clients and calls `execve`. If any step fails, the server resumes unchanged.
+//!
+//! These are the refusals, with the exit codes of `oxkeeper reload`:
+//!
+//! | Reason | Exit code |
+//! |---|---|
+//! | Invalid `zoo.cfg`, JAAS file or certificate; a new port cannot be bound; the server's host name does not resolve | 1 |
+//! | The binary is missing, is not Oxkeeper, crashes, or does not respond within 20 s | 1 |
+//! | Connecting or authenticating to the leader fails with the new configuration | 1 |
+//! | Peers accept the active quorum certificate, but would reject the new one | 1 |
+//! | A data directory was moved or is inaccessible | 1 |
+//! | Data files cannot be repaired, or another process added a newer log or snapshot | 1 |
+//! | With `forceSync=no`, the log's fsync fails; the server exits at its next write | 1 |
+//! | `dataDir`, `dataLogDir` or `myid` changed; a switch between standalone and ensemble mode | 3 |
+//! | The new binary cannot read the connection state, as in a downgrade | 3 |
+//! | The server is the leader, and no Oxkeeper follower can take over | 3 |
+//! | The expected pause exceeds a third of the shortest session timeout (less under a ZooKeeper leader), or `syncLimit` ticks | 3 |
+//! | The quorum depends on this member, and the expected pause exceeds 1 s | 3 |
+//! | Requests cannot complete: no leader, or a stalled disk | 3 |
+//! | The transaction log cannot be flushed, because its disk is full or stalled | 3 |
+//! | More than 256 MiB of responses are unsent | 3 |
 
 mod preparation;
 mod transfer;

@@ -4,6 +4,18 @@
 //! A connection authenticates once and keeps its identities, so a changed password or superuser
 //! would otherwise not affect it. Settings that are evaluated per request, such as `skipACL`, need
 //! no handling here.
+//!
+//! | Change | Closed connections |
+//! |---|---|
+//! | Client port removed, rebound or made TLS-only | Those on that port |
+//! | SASL user removed, or password changed | That user's |
+//! | Kerberos server principal, keys or name mapping changed | Those authenticated with them |
+//! | Superuser added or removed, or password changed | Those that gain or lose the privilege |
+//! | `digest` or SASL disabled, or digest algorithm changed | Those with such an identity |
+//! | Authentication made mandatory | Unauthenticated ones |
+//! | Session secret changed | All |
+//! | `maxClientCnxns` or `maxCnxns` lowered | The newest above the limit |
+//! | `ensembleAuthName` changed | None |
 
 use super::handoff;
 use crate::sasl::SaslRegistry;

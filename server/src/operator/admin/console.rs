@@ -11,6 +11,29 @@
 //! | `edit` | `node`: edits a znode, if that is enabled |
 //! | `value` | znode data in the responses of `node` and `changes` |
 //! | `largest` | `largest`: the znodes with the most data and children |
+//!
+//! # Who sees what
+//!
+//! | Information | Required permission |
+//! |---|---|
+//! | Children in `who` | READ on the znode |
+//! | Session that owns a child | READ or ADMIN on the child |
+//! | Parent and ephemeral marks in a child list | READ or ADMIN on the child; otherwise it looks like a persistent znode without children |
+//! | Other clients' addresses, identities and watches in `who` | ADMIN on the queried znode and on the owned or watched znode |
+//! | Client lists and details | ADMIN on `/` |
+//! | Change times | READ on the current znode or, if deleted, its nearest existing ancestor |
+//! | Old data, size and ACL | Also READ in the ACL of that time; superuser if that ACL is unknown |
+//! | Author of a change | ADMIN now, at that time, and in the last ACL of each znode deleted since at or above the path |
+//!
+//! Deleting or recreating a znode does not reveal its change history to users who could not read it
+//! before. The console lists all changes to the znode that exists now. Unless you are the
+//! superuser, it lists earlier znodes at that path only back to the most recent of these events:
+//!
+//! - deletion of the znode or an ancestor whose last ACL is unknown or denies you READ (the znode's
+//!   own deletion is listed without details);
+//! - a gap in the transaction logs, which could hide the deletion of a znode that you could not
+//!   read;
+//! - creation of the znode or an ancestor, if its parent now denies you READ.
 
 mod barrier;
 mod changes;

@@ -8,6 +8,9 @@
 //!
 //! None of this is persisted. If the coordinating server stops, the bans expire and the session
 //! survives. A reload preserves both bans and pending requests.
+//!
+//! If the server that received the command stops before the delay is over, the session is not
+//! closed, and the other members let the client reconnect after 20 s.
 
 use super::fan_out::{self, FanOut};
 use super::handlers::format_identities;

@@ -1,4 +1,15 @@
 //! Health checks for replication lag: that of this server's learners, and its own.
+//!
+//! A leader or observer master reports `member-behind` for a follower or observer that is more than
+//! 3 s or two ticks behind, whichever is longer. It uses only its own clock, and also covers
+//! ZooKeeper members. It names the follower's disk only if that follower receives transactions in
+//! time but acknowledges them late.
+//!
+//! A follower or observer reports `member-behind` for itself when it applies transactions more than
+//! 10 s after the leader created them. A clock that is ahead looks the same, so the server first
+//! asks the leader for its time, and reports an offset above 10 s as `clock`. ZooKeeper leaders do
+//! not answer. Under them, a delay that has been constant since the server joined counts as clock
+//! skew, and one that has grown counts as lag.
 
 use super::{DraftFinding, age_ms, grace_period_ms, waited_ms};
 use crate::health::{

@@ -1,5 +1,9 @@
 //! The health check `non-voter`. A server that the ensemble does not list still follows, and `srvr`
 //! calls it a follower, so an operator would count on a vote that it does not have.
+//!
+//! An observer is not reported, even if only its own `zoo.cfg` lists it. One that was removed from
+//! the ensemble is. Only the server itself reports this check, so it does not cover ZooKeeper
+//! servers.
 
 use super::membership::ROLLOUT_GRACE_MS;
 use super::{DraftFinding, HealthHistory, grace_period_ms, server_lines, waited_ms};

@@ -2,6 +2,9 @@
 //! votes of the other members.
 //!
 //! Hosts are not compared. They may legitimately differ, as with a wildcard or an alias.
+//!
+//! Neither are client ports. Lines are compared only if they have the same version, and ZooKeeper
+//! 3.4 sends none.
 
 use super::DraftFinding;
 use crate::health::{EnsembleFacts, Kind, Severity};

@@ -2,6 +2,15 @@
 //!
 //! A reactor is a thread that serves client connections, and a turn is one iteration of its event
 //! loop. All times are on the monotonic clock.
+//!
+//! A server reports `writes-stalled`, and fails `/quorumz`, when a write has waited for 1.5 ticks
+//! and nothing was committed in that time. The leader also reports it when too few voters can write
+//! their transaction logs, even if no client is writing. It informs all members within two ticks.
+//! For this check, a `tickTime` below 1 s counts as 1 s.
+//!
+//! A ZooKeeper leader does not announce stalled writes. Its Oxkeeper followers then detect a stall
+//! only while a proposal awaits its commit, and observers only while one of their own clients waits
+//! for a write.
 
 use super::{CRITICAL_DURATION_MS, DraftFinding, GRACE_PERIOD_MS, age_ms};
 use crate::health::{Facts, Kind, Severity};

@@ -3,6 +3,10 @@
 //! A delayed request waits in its connection's queue, together with all later requests. The server
 //! keeps reading the connection (*read-ahead*), so that it still sees the pings that show that the
 //! client is alive. All queues of the server share one memory *pool*.
+//!
+//! When the pool is full, each connection may still hold an equal share of its size. If the total
+//! exceeds twice that size, that share shrinks towards 4 KiB. A client whose requests do not fit is
+//! disconnected, unless its rate limit lets 16 MiB of them through per session timeout.
 
 use super::cost;
 use super::liveness::Liveness;

@@ -1,8 +1,41 @@
 //! The binary format in which a reloading server passes its [`State`] to the new process.
-//! `docs/internals/reload.md` lists the fields.
 //!
 //! Writer and reader can be different releases, so a format version never changes. The decoder
 //! accepts only what the encoder can write, and rejects values that would overflow in the core.
+//!
+//! To add a field, raise [`VERSION`] and keep the older decoders. Only the statistics list may grow
+//! within a version. `tests/replica/reload.rs` pins the bytes of each.
+//!
+//! # Layout
+//!
+//! The handoff state is binary. Integers are big-endian, with widths in bytes given in parentheses.
+//! Lists, byte strings and UTF-8 text have an 8-byte count. Flags share one byte, starting at the
+//! lowest bit. Times are monotonic milliseconds, with all bits set for "never". The decoder rejects
+//! unknown flags, times above 2^60 and trailing bytes, so the encoding is canonical.
+//!
+//! | record | fields in version 2 |
+//! |---|---|
+//! | state | `OXRELOAD`, version (4), stop time (8), server id (8), role, last applied zxid (8), its header hash (8), next session id (8), cxid counter (4); lists of sessions, unreported sessions, blocked sessions, paths (text) and connections; server data; shared output |
+//! | role | 0 not serving, 1 standalone, 2 read-only, 3 member (1); for a member also epoch (8), last confirmation (8), lease base (8), flag: leader grants leases |
+//! | session | id (8), flag: local, initial timeout (4), latest timeout (4), time left (8) |
+//! | unreported session | id (8), timeout (4) |
+//! | blocked session | id (8), blocked until (8) |
+//! | connection | address, session (8), timeout (4), deadline (8), last logged zxid at connect (8), Unix accept time (8), flags, offered extensions (4); lists of identities, watches, statistics (8 each) and queued reads; unread bytes, unsent bytes, server data |
+//! | connection flags | secure port, supports read-only, half-closed, SASL finished, resumed session, has written elsewhere |
+//! | address | 4 (1), IPv4 address (4), port (2); or 6 (1), IPv6 address (16), flow label (4), scope (4), port (2) |
+//! | identity | scheme, id |
+//! | watch | index of its path (4), flags: data, children, persistent for data, persistent for children, recursive |
+//! | queued read | xid (4), opcode (4), body, arrival time (8) |
+//! | shared output | per connection, a list of buffers: position in the unsent bytes (8), bytes already sent (8), buffer number (4), and the content on first use |
+//!
+//! The handoff state lists a watched path once per reactor that watches it. Its "server data"
+//! fields hold file descriptors and access settings as separately versioned JSON
+//! (`server/src/lifecycle/reload/handoff.rs`).
+//!
+//! A table of the times at which connections must be closed precedes the handoff state: `OXSOCKET`,
+//! the length of the rows (8), and a descriptor (4) and deadline (8) per connection. The new
+//! process enforces these before it reads the rest. Version 1, written by 0.2.0, has no deadline
+//! table, shared output or path list; each watch contains its path.
 
 use super::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
 use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};

@@ -2,6 +2,12 @@
 //!
 //! Filling the log with zeros ahead of the records makes each fsync cheaper, because the fsync then
 //! changes no metadata. For large batches or records, the extra writes cost more than that saves.
+//!
+//! Zero-filling ahead of the log stops while batches average 48 KiB or more, because writing each
+//! byte twice then costs more than syncing the metadata. The first record of a batch is not
+//! counted. While batches are that large, all but the last 8 MiB of the log is dropped from the
+//! page cache, so that its pages are reused. Zero-filling also stops while first records average 32
+//! KiB. Each counts as at most 48 KiB, so a load of mostly small writes keeps its zeros.
 
 /// The number of batches in the moving averages.
 const AVERAGED_BATCHES: usize = 16;
