@@ -192,7 +192,9 @@ impl Shared {
     }
 
     pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes) {
-        assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
+        // Not an `assert!`: a restored ZooKeeper leader can send a snapshot from a later epoch than
+        // its own. The log then refuses this member's first proposal, and names the cause.
+        debug_assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
         self.announce(epoch_of(zxid));
         self.history.append(zxid, payload, &mut self.outputs);
     }
