@@ -86,16 +86,16 @@ const EXCEPTIONS: &[Exception] = &[
     Exception {
         operations: &["leader killed", "leader stopped"],
         applies_to: |_| true,
-        // Six for the epoch, one for the catch-up and one for the write.
-        limit: Limit::Fsyncs(8.0),
+        // Three for the epoch and one for the write. ZooKeeper's observers can wait for fewer.
+        limit: Limit::Fsyncs(4.0),
         guarantee: "epochs survive a power cut, and their corruption is detected",
     },
     Exception {
         operations: &["rejoin"],
         applies_to: |_| true,
         // One each for the directory, the snapshot, the logs and the write. Two each for the
-        // rewritten log, the new log and `currentEpoch`.
-        limit: Limit::Fsyncs(10.0),
+        // rewritten log and the new log.
+        limit: Limit::Fsyncs(8.0),
         guarantee: "a server votes and acknowledges only with durable files",
     },
 ];
