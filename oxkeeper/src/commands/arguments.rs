@@ -559,9 +559,10 @@ pub(super) fn preflight(command: Command) -> Command {
             "Changes nothing. If zoo.cfg lists an ensemble, its members are queried for their \
              versions, roles and configuration. If the server would fail to start, the exit code \
              is the server's. It is 1 if the server would miss options that only the scripts read \
-             (java.env), if stopping this member now is unsafe, or if the ensemble needs \
-             oxkeeper.compatibleWith. If that option is set, settings that would keep this \
-             ZooKeeper version from working are warnings.",
+             (java.env), if logs are missing or do not match their digests, if stopping this \
+             member now is unsafe, or if the ensemble needs oxkeeper.compatibleWith. If that \
+             option is set, settings that would keep this ZooKeeper version from working are \
+             warnings.",
         )
 }
 

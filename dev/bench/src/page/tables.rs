@@ -61,7 +61,7 @@ fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
     if factor.is_nan() {
         "-".to_owned()
     } else if oxkeeper == 0.0 {
-        "none".to_owned()
+        format!("{} {lower}", number(zookeeper))
     } else if factor < 1.05 {
         "the same".to_owned()
     } else {
@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(factor(5.81, 18.9, Metric::ServerCpuMs), "3.3× more");
         assert_eq!(factor(300.0, 100.0, Metric::PerSecond), "3.0× fewer");
         assert_eq!(factor(100.0, 101.0, Metric::PerSecond), "the same");
-        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "none");
+        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "16 fewer");
         assert_eq!(factor(f64::NAN, 0.0, Metric::Disconnected), "-");
     }
 }

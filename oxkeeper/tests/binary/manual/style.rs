@@ -27,8 +27,8 @@ enum Part {
 }
 
 const BUDGETS: [(Part, usize); 4] = [
-    (Part::UserPages, 38_500),
-    (Part::GeneratedPages, 16_800),
+    (Part::UserPages, 38_730),
+    (Part::GeneratedPages, 16_700),
     (Part::Internals, 27_000),
     (Part::Other, 5_454),
 ];
