@@ -192,8 +192,8 @@ mod tests {
     #[test]
     fn one_more_fsync_in_an_election_is_worse() {
         let name = "3 voters/leader stopped/follower";
-        assert!(!compare(name, [9.0, 5.0], [9.0, 8.2]).verdict().is_failure());
-        assert!(compare(name, [9.0, 5.0], [9.0, 9.0]).verdict().is_failure());
+        assert!(!compare(name, [9.0, 3.2], [9.0, 4.2]).verdict().is_failure());
+        assert!(compare(name, [9.0, 4.0], [9.0, 5.0]).verdict().is_failure());
     }
 
     #[test]

@@ -346,7 +346,7 @@ fn commands(script: &str) -> Vec<&str> {
 fn one_shot_commands_match_zkcli() {
     let (everything, uncaught) = (script("everything.txt"), script("uncaught.txt"));
     let lines: Vec<&str> = commands(&everything).into_iter().chain(commands(&uncaught)).collect();
-    let [reference, oxkeeper_result] = [Cli::Java, Cli::Oxkeeper].map(|cli| {
+    let [mut reference, oxkeeper_result] = [Cli::Java, Cli::Oxkeeper].map(|cli| {
         let mut captured = one_shots(cli, &server(Subject::Oxkeeper), &lines);
         rank_zxids(&mut captured);
         for captured in &mut captured {
@@ -355,6 +355,11 @@ fn one_shot_commands_match_zkcli() {
         }
         captured
     });
+
+    // The one intended difference: only our zkCli.sh reports a failed `deleteall` as a success.
+    let failed_delete = lines.iter().position(|line| *line == "deleteall /zookeeper/config");
+    assert_eq!(reference[failed_delete.unwrap()].code.replace(1), Some(0));
+
     let mut differences = String::new();
     for ((line, reference), oxkeeper_result) in lines.iter().zip(&reference).zip(&oxkeeper_result) {
         if reference != oxkeeper_result {

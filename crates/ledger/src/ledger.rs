@@ -648,8 +648,10 @@ mod tests {
         let sim = SimDisk::new();
         let disk: DiskRef = Arc::new(sim.clone());
         let mut ledger = with_one_transaction(&disk);
+
+        // Committing the promised epoch would need no space, because its file is prepared.
         for step in
-            [DiskStep::SaveAccepted(2), DiskStep::AnnounceEpoch(2), DiskStep::CommitEpoch(2)]
+            [DiskStep::SaveAccepted(3), DiskStep::AnnounceEpoch(2), DiskStep::CommitEpoch(2)]
         {
             sim.set_capacity(Some(sim.used_bytes()));
             assert!(matches!(
@@ -665,7 +667,7 @@ mod tests {
         drop(ledger);
         let epochs =
             crate::load_durable_state(&open(&disk).store, Sid(1), false).expect("valid files");
-        assert_eq!((epochs.accepted, epochs.current), (2, 2));
+        assert_eq!((epochs.accepted, epochs.current), (3, 2));
     }
 
     fn with_one_transaction(disk: &DiskRef) -> Ledger {

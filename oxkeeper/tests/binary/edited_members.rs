@@ -90,7 +90,8 @@ fn a_dynamic_file_from_before_the_record_is_not_an_edit() {
     for _ in 0..2 {
         ensemble.spawn(1);
         let rest = ensemble.expect(1, "hlth", "but servers 2 and 3 are missing");
-        assert!(rest.contains(current.file_name().unwrap().to_str().unwrap()), "{rest}");
+        let version = current.extension().unwrap().display();
+        assert!(rest.contains(&format!("ends in .dynamic.{version},")), "{rest}");
         ensemble.kill_all();
     }
 

@@ -18,7 +18,7 @@ configure() {
 }
 
 expect_reader() {
-    test "$("$BIN/zkCli.sh" --config "$CONF" 'a  b' 2>errors)" = "read by $1"$'\ncli a  b'
+    test "$("$BIN/zkCli.sh" --config "$CONF" 'a  b' 2>errors)" = "read by $1"$'\norg.apache.zookeeper.ZooKeeperMain a  b'
     [ "$1" = root ] || grep 'continuing as that user' errors
 }
 
