@@ -149,7 +149,7 @@ impl Search<'_> {
             }
         }
 
-        if is_shown && self.subtree.needs_snapshot_for(&logged) {
+        if is_shown && self.subtree.needs_snapshot_for(logged) {
             self.rebuild_before(at.zxid)?;
         }
         // This `closeSession` does not list the ephemeral znodes that it deletes, and an incomplete

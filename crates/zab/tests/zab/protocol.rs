@@ -1528,7 +1528,8 @@ fn a_new_server_founds_no_ensemble_beside_a_voter_in_a_later_epoch() {
     use PeerState::{Following, Leading, Looking, Observing};
 
     // The notifications of server 2: its state, its leader and its epoch. Server 7 is not listed.
-    let cases: [(&[(PeerState, i64, i64)], bool); 8] = [
+    type Notifications<'a> = &'a [(PeerState, i64, i64)];
+    let cases: [(Notifications<'_>, bool); 8] = [
         (&[(Leading, 2, 1)], false),
         (&[(Following, 7, 1)], false),
         (&[(Following, 3, 1)], false),
