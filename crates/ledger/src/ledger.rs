@@ -648,16 +648,15 @@ mod tests {
         let sim = SimDisk::new();
         let disk: DiskRef = Arc::new(sim.clone());
         let mut ledger = with_one_transaction(&disk);
+        ledger.step(DiskStep::CommitEpoch(1), None, Zxid::ZERO, &mut || {}).expect("there is room");
 
         // Committing the promised epoch would need no space, because its file is prepared.
         for step in
             [DiskStep::SaveAccepted(3), DiskStep::AnnounceEpoch(2), DiskStep::CommitEpoch(2)]
         {
             sim.set_capacity(Some(sim.used_bytes()));
-            assert!(matches!(
-                ledger.step(step, None, Zxid::ZERO, &mut || {}),
-                Ok(StepOutcome::Blocked(_))
-            ));
+            let outcome = ledger.step(step, None, Zxid::ZERO, &mut || {});
+            assert!(matches!(outcome, Ok(StepOutcome::Blocked(_))), "{step:?}");
             sim.set_capacity(None);
             assert!(matches!(
                 ledger.step(step, None, Zxid::ZERO, &mut || {}),
