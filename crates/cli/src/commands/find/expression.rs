@@ -20,7 +20,10 @@ pub(crate) const OPTIONS: &[CliOption] = &[
     CliOption::with_value("path", "Like -name, for the whole path"),
     CliOption::with_value("value", "Match data that contains this text; it is not a pattern"),
     CliOption::with_value("size", "Match n bytes of data, more (+n) or less (-n); units k, M, G"),
-    CliOption::with_value("mtime", "Match data set n whole days ago, +n or -n; or s, m, h, d, w"),
+    CliOption::with_value(
+        "mtime",
+        "Match data set n whole days ago, +n or -n; units s, m, h, d, w",
+    ),
     CliOption::with_value("mmin", "Match data set n minutes ago, +n or -n"),
     CliOption::with_value("ctime", "Like -mtime, for the creation of the znode"),
     CliOption::with_value("cmin", "Like -mmin, for the creation of the znode"),
