@@ -6,6 +6,7 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 use oxkeeper_testkit::{ChildGuard, Wait};
 use std::io::{self, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixDatagram;
 use std::process::Stdio;
 use std::time::Duration;
@@ -39,8 +40,8 @@ cases!(
     ]
 );
 
-/// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the
-/// core nor the tree.
+/// The log file is a pipe that nobody reads, as on a hung disk. The reactor blocks in one of its
+/// lines while it holds neither the core nor the tree. On the console, the lines would be dropped.
 #[test]
 fn stalled_reactor_fails_the_probes_and_the_watchdog() {
     let (directory, admin) = (TemporaryDirectory::new(), free_port());
@@ -61,8 +62,12 @@ fn stalled_reactor_fails_the_probes_and_the_watchdog() {
     let status = |path| http::get(admin, path).map_or(0, |response| response.status);
     let is_stall_reported =
         || http::get(admin, "/api/health").expect("an answer").text().contains("reactor-stalled");
+    let log_file = directory.path.join("stalled.log");
+    symlink("/dev/stderr", &log_file).expect("a link");
     let mut command = server.command();
     command
+        .arg("-Dzookeeper.root.logger=DEBUG,ROLLINGFILE")
+        .arg(format!("-Dzookeeper.log.file={}", log_file.display()))
         .arg(server.configuration())
         .env("NOTIFY_SOCKET", &socket)
         .env("WATCHDOG_USEC", "200000")
