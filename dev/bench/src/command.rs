@@ -44,7 +44,7 @@ oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow 
   --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)
 oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and the previous release, and writes README.md,
                         docs/performance.md and dev/bench/samples.tsv; parts: memory, restart, ensemble, tls, fsync, failover
-  --zookeeper VERSION   (default 3.9.6)
+  --zookeeper VERSION   (default 3.10.0)
   --results DIR         keeps the samples of each part (default target/bench/release)
   --quick               a short trial that writes to DIR/quick only
   --render              writes the pages from samples.tsv, without measuring

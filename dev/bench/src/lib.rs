@@ -3,7 +3,7 @@
 //! | modules | purpose |
 //! |---|---|
 //! | [`pool`], [`load_threads`], [`source`] | generate load |
-//! | [`server`], [`ensemble`], `dataset` | start and fill servers, and read their resource use |
+//! | [`server`], [`java`], [`ensemble`], `dataset` | start and fill servers, and read their resource use |
 //! | [`echo`], [`machine_pauses`], `disk_stalls` | show the machine's limits |
 //! | `small_requests`, `shapes` | measure throughput, latency and CPU time under load |
 //! | [`counts`], [`elections`], `growth`, `restarts`, `slow_disk` | the other benchmarks |
@@ -25,6 +25,7 @@ pub mod endpoint;
 pub mod ensemble;
 pub mod frame;
 mod growth;
+pub mod java;
 pub mod latency;
 pub mod load_threads;
 pub mod machine_pauses;

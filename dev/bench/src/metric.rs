@@ -37,6 +37,9 @@ pub enum Metric {
     OfEmptyLog,
     /// Written to the block device for one operation, by all members together.
     DeviceKilobytes,
+    Seconds,
+    /// CPU time of an ensemble's JIT compilers, in percent of one core.
+    CompilerPercent,
 }
 
 impl Metric {
@@ -57,6 +60,8 @@ impl Metric {
             Self::EmptyLogMs => "ms with an empty log",
             Self::OfEmptyLog => "times the pause with an empty log",
             Self::DeviceKilobytes => "device kB/op",
+            Self::Seconds => "s",
+            Self::CompilerPercent => "JIT compiler %",
             Self::Disconnected => "sessions disconnected",
             Self::BeforeEventMs => "ms before the event",
             Self::Elections => "elections",

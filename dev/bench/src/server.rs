@@ -1,6 +1,7 @@
 //! Starts and stops the compared servers, and reads their use of CPU, memory and disk.
 
 use crate::frame;
+use crate::java::Java;
 use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{self, Signal};
 use std::fs;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 /// A kind of server.
 #[derive(Clone, Debug)]
 pub enum ServerKind {
-    Java { version: String, class_path: String, heap: Option<String> },
+    Java(Java),
     Oxkeeper { binary: PathBuf, measures_lock_holds: bool },
     OtherBuild { binary: PathBuf, measures_lock_holds: bool },
     Echo { binary: PathBuf },
@@ -45,11 +46,7 @@ impl ServerKind {
                 Ok(Self::OtherBuild { binary: name.into(), measures_lock_holds: false })
             }
             _ => match name.strip_prefix("java-") {
-                Some(version) => Ok(Self::Java {
-                    version: version.to_string(),
-                    class_path: class_path(version, scratch)?,
-                    heap: heap.map(str::to_string),
-                }),
+                Some(version) => Java::fetch(version, heap, scratch).map(Self::Java),
                 None => Err(format!(
                     "{name}: not java-<version>, oxkeeper, echo or the path of a program"
                 )),
@@ -59,7 +56,7 @@ impl ServerKind {
 
     pub fn name(&self) -> String {
         match self {
-            Self::Java { version, .. } => format!("java-{version}"),
+            Self::Java(java) => format!("java-{}", java.version),
             Self::Oxkeeper { .. } => "oxkeeper".to_string(),
             Self::OtherBuild { binary, .. } => binary.display().to_string(),
             Self::Echo { .. } => "echo".to_string(),
@@ -70,12 +67,12 @@ impl ServerKind {
     pub fn oxkeeper_binary(&self) -> Option<&Path> {
         match self {
             Self::Oxkeeper { binary, .. } | Self::OtherBuild { binary, .. } => Some(binary),
-            Self::Java { .. } | Self::Echo { .. } => None,
+            Self::Java(_) | Self::Echo { .. } => None,
         }
     }
 
     pub fn is_java(&self) -> bool {
-        matches!(self, Self::Java { .. })
+        matches!(self, Self::Java(_))
     }
 
     pub fn is_echo(&self) -> bool {
@@ -84,14 +81,11 @@ impl ServerKind {
 
     /// Returns the same kind with another heap size, if it has one.
     pub fn with_heap(&self, heap: &str) -> Self {
-        match self {
-            Self::Java { version, class_path, .. } => Self::Java {
-                version: version.clone(),
-                class_path: class_path.clone(),
-                heap: Some(heap.to_string()),
-            },
-            other => other.clone(),
+        let mut kind = self.clone();
+        if let Self::Java(java) = &mut kind {
+            java.heap = Some(heap.to_owned());
         }
+        kind
     }
 
     /// Returns the same kind, with servers of ours that report their longest holds in `mntr`. That
@@ -108,22 +102,8 @@ impl ServerKind {
 
     /// Returns the command that starts the server with the directory's zoo.cfg.
     pub(crate) fn command(&self, server: &launcher::Server) -> io::Result<Command> {
-        let directory = &server.directory;
         Ok(match self {
-            Self::Java { class_path, heap, .. } => {
-                // Configures the logger of Debian's 3.8. 3.9 has no logging backend here.
-                fs::write(directory.join("log4j.properties"), "log4j.rootLogger=OFF\n")?;
-                let mut command = Command::new("java");
-                if let Some(heap) = heap {
-                    command.arg(format!("-Xmx{heap}")).arg("-XX:+UseG1GC");
-                }
-                command.arg("-Dzookeeper.admin.enableServer=false");
-                command.arg("-cp").arg(format!("{}:{class_path}", directory.display()));
-                command
-                    .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
-                    .arg(server.config_path());
-                command
-            }
+            Self::Java(java) => java.command(server)?,
             Self::Oxkeeper { binary, measures_lock_holds }
             | Self::OtherBuild { binary, measures_lock_holds } => {
                 let mut command = Command::new(binary);
@@ -143,49 +123,6 @@ impl ServerKind {
             }
         })
     }
-}
-
-/// Returns the class path of a Java server: Debian's package if it has this version, else from
-/// Maven.
-fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
-    let debian = Path::new("/usr/share/java");
-    if debian.join(format!("zookeeper-{version}.jar")).exists() {
-        // The manifest omits a jar that TLS needs.
-        return Ok(format!("{0}/zookeeper.jar:{0}/netty-codec.jar", debian.display()));
-    }
-    let (pom, list) = (scratch.join("pom.xml"), scratch.join("class-path"));
-    let dependency = |group: &str, artifact: &str, version: &str| {
-        format!(
-            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</\
-             artifactId><version>{version}</version></dependency>"
-        )
-    };
-    // The server needs the last two at run time, but does not declare them.
-    let text = format!(
-        "<project xmlns=\"http://maven.apache.org/POM/4.0.0\"><modelVersion>4.0.0</modelVersion>\
-         <groupId>bench</groupId><artifactId>bench</artifactId><version>1</version><dependencies>{}{}{}</dependencies>\
-         </project>",
-        dependency("org.apache.zookeeper", "zookeeper", version),
-        dependency("io.dropwizard.metrics", "metrics-core", "4.1.12.1"),
-        dependency("org.xerial.snappy", "snappy-java", "1.1.10.5"),
-    );
-    fs::write(&pom, text).map_err(|error| format!("{}: {error}", pom.display()))?;
-    let output = Command::new("mvn")
-        .args(["-q", "-B", "dependency:build-classpath"])
-        .arg(format!("-Dmdep.outputFile={}", list.display()))
-        .arg("-f")
-        .arg(&pom)
-        .output()
-        .map_err(|error| format!("mvn: {error}"))?;
-    if !output.status.success() {
-        return Err(format!(
-            "mvn found no ZooKeeper {version}: {}",
-            String::from_utf8_lossy(&output.stdout)
-        ));
-    }
-    fs::read_to_string(&list)
-        .map(|text| text.trim().to_string())
-        .map_err(|error| format!("{}: {error}", list.display()))
 }
 
 /// A temporary directory, removed when its last clone is dropped.
@@ -342,6 +279,15 @@ impl BlockingSession {
             return Err(io::Error::other("unexpected reply"));
         }
         Ok(i32::from_be_bytes(reply[12..16].try_into().expect("4 bytes")))
+    }
+
+    /// Sends a ping, and waits for its reply.
+    pub fn ping(&mut self) -> io::Result<()> {
+        self.stream.write_all(&frame::ping())?;
+        if !read_frame(&mut self.stream)?.starts_with(&frame::PING_XID.to_be_bytes()) {
+            return Err(io::Error::other("unexpected reply"));
+        }
+        Ok(())
     }
 
     /// As `call`, but turns an error code into an error.

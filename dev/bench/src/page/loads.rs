@@ -3,6 +3,7 @@
 use super::Recorder;
 use super::parts::Run;
 use crate::endpoint::Endpoint;
+use crate::metric::Metric;
 use crate::pool::Pace;
 use crate::report::Sample;
 use crate::shapes::deployment::Deployment;
@@ -11,11 +12,19 @@ use crate::{server, shapes};
 use oxkeeper_tls::Context;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SAMPLE_DURATION: Duration = Duration::from_secs(2);
+
+pub(super) const WARM_UP: &str = "Warm-up";
 /// The warm-up of servers without a JIT compiler, for each load.
 const WARM_UP_PER_LOAD: Duration = Duration::from_millis(300);
+/// The time in which a JVM sees each load once. A new kind of request makes it discard compiled
+/// code, so only a whole pass shows whether it has finished.
+const WARM_UP_PASS: Duration = Duration::from_secs(24);
+const MAX_WARM_UP: Duration = Duration::from_secs(300);
+/// Below this share of one core, an ensemble's JIT compilers count as quiet.
+const QUIET_COMPILER_PERCENT: f64 = 5.0;
 
 const GET: Requests = Requests::GetData;
 const SET: Requests = Requests::SetData;
@@ -69,7 +78,10 @@ pub(super) struct Target {
 impl Target {
     fn supports(&self, load: &Load) -> bool {
         !self.deployment.kind.is_echo()
-            || matches!(load.work, Work::Shape(key) if shapes::ON_ECHO.contains(&key))
+            || match load.work {
+                Work::Shape(key) => shapes::ON_ECHO.contains(&key),
+                Work::Small { requests, .. } => matches!(requests, Requests::GetData),
+            }
     }
 
     fn measure(&mut self, run: &Run<'_>, load: &Load, duration: Duration) -> io::Result<Sample> {
@@ -86,24 +98,39 @@ impl Target {
         }
     }
 
-    fn warm_up(&mut self, run: &Run<'_>, loads: &[Load], java_warm_up: Duration) {
-        eprintln!("warming up {}", self.name);
-        // A new kind of request makes the JVM discard compiled code, so it sees each load twice.
-        let (steps, step) = match self.deployment.kind.is_java() {
-            true => (2 * loads.len(), java_warm_up / (2 * loads.len()) as u32),
-            false => (loads.len(), WARM_UP_PER_LOAD),
-        };
-
-        for load in loads.iter().cycle().take(steps.div_ceil(run.divisor as usize)) {
+    /// Runs each load once, for `step`.
+    fn run_all(&mut self, run: &Run<'_>, loads: &[Load], step: Duration) {
+        for load in loads {
             // A cold server may fall behind. A lasting fault also fails the samples.
             if self.supports(load)
-                && let Err(error) = self.measure(run, load, step / run.divisor)
+                && let Err(error) = self.measure(run, load, step)
             {
                 eprintln!("warm-up of {}, {}: {error}", self.name, load.title);
             }
             // Under load, the JIT compiler gets too little of the machine to finish. If the machine
             // stays busy, the samples fail.
             drop(server::wait_for_idle_machine());
+        }
+    }
+
+    /// Repeats the loads until the JIT compilers are quiet or the time is up. Returns the duration,
+    /// and how busy the compilers were in the last pass.
+    fn warm_up_jvm(&mut self, run: &Run<'_>, loads: &[Load]) -> Sample {
+        let pass = WARM_UP_PASS / run.divisor;
+        let started_at = Instant::now();
+        loop {
+            let pass_started_at = Instant::now();
+            let before = self.deployment.compiler_cpu();
+            self.run_all(run, loads, pass / loads.len() as u32);
+            let compiling = self.deployment.compiler_cpu().saturating_sub(before);
+            let percent = compiling.div_duration_f64(pass) * 100.0;
+
+            let elapsed = started_at.elapsed();
+            let is_time_up = elapsed + pass_started_at.elapsed() > MAX_WARM_UP / run.divisor;
+            if percent < QUIET_COMPILER_PERCENT || is_time_up {
+                let seconds = elapsed.as_secs_f64();
+                return vec![(Metric::Seconds, seconds), (Metric::CompilerPercent, percent)];
+            }
         }
     }
 }
@@ -114,10 +141,14 @@ pub(super) fn alternate(
     recorder: &mut Recorder,
     targets: &mut [Target],
     loads: &[Load],
-    java_warm_up: Duration,
 ) -> io::Result<()> {
     for target in targets.iter_mut() {
-        target.warm_up(run, loads, java_warm_up);
+        eprintln!("warming up {}", target.name);
+        if target.deployment.kind.is_java() {
+            recorder.record(WARM_UP, target.name, Ok(target.warm_up_jvm(run, loads)))?;
+        } else {
+            target.run_all(run, loads, WARM_UP_PER_LOAD);
+        }
     }
 
     let duration = SAMPLE_DURATION / run.divisor.min(2);

@@ -7,6 +7,7 @@
 //! Only `dev/bench/samples.tsv` has the previous release's figures. To repeat a failed part, name
 //! it, as in `release tls`. For `builds`, build the other binary with `--profile shipped` too.
 
+mod idle;
 mod loads;
 mod memory;
 mod parts;
@@ -24,6 +25,8 @@ use std::time::Instant;
 use std::{fs, io};
 
 const ZOOKEEPER: &str = "ZooKeeper";
+const TUNED_NIO: &str = "Tuned NIO";
+const TUNED_NETTY: &str = "Tuned Netty";
 const OXKEEPER: &str = "Oxkeeper";
 const PREVIOUS: &str = "Previous release";
 const OTHER_BUILD: &str = "Other build";
@@ -177,9 +180,9 @@ fn write_pages(samples: &Samples, output: &Path) -> Result<(), String> {
 fn measure_release(options: &Options, results: &Path) -> Result<(), String> {
     let previous = other_build(options, "previous")?;
     let scratch = command::scratch(options)?;
-    let java = format!("java-{}", options.text("zookeeper").unwrap_or("3.9.6"));
+    let java = format!("java-{}", options.text("zookeeper").unwrap_or("3.10.0"));
     let zookeeper =
-        ServerKind::from_name(&java, &command::oxkeeper(options), Some("3g"), scratch.path())?;
+        ServerKind::from_name(&java, &command::oxkeeper(options), Some("2g"), scratch.path())?;
     measure(options, vec![(ZOOKEEPER, zookeeper), (PREVIOUS, previous)], scratch.path(), results)
 }
 
@@ -241,9 +244,9 @@ fn versions(run: &Run<'_>) -> io::Result<Vec<String>> {
     let mut versions = Vec::new();
     for (name, kind) in &run.servers {
         match kind {
-            ServerKind::Java { version, .. } => {
+            ServerKind::Java(java) => {
                 versions.push(command::java_version()?);
-                versions.push(format!("ZooKeeper {version}"));
+                versions.push(format!("ZooKeeper {}", java.version));
             }
             ServerKind::OtherBuild { binary, .. } => {
                 let output = Command::new(binary).arg("--version").output()?;

@@ -1,11 +1,13 @@
 //! The parts of the published run, and their method. `docs/performance.md` summarises it.
 //!
-//! **Settings.** All servers get the same `zoo.cfg`, with `tickTime=2000` and no AdminServer.
-//! Ensembles have `syncLimit=5`, `initLimit=60` (10 for failover) and no connection limit. The JVM
-//! uses G1, with a heap of 3 GB for the loads and recovery, and 1 GB for memory and failover.
+//! **Settings.** All servers get the same `zoo.cfg`, with `tickTime=2000` and no AdminServer, and
+//! log at INFO. Ensembles have `syncLimit=5`, `initLimit=60` (10 for failover) and no connection
+//! limit. The JVM has a heap of 2 GB for the loads and recovery, and 1 GB for memory and failover.
+//! Loads and idle CPU also run on the two tuned configurations of [`crate::java`]. The other parts
+//! use ZooKeeper's defaults, with G1.
 //!
-//! **Ratios.** A ratio is the quotient of the two printed medians. Its range is that of the same
-//! quotient in the single rounds.
+//! **Ratios.** A ratio is the quotient of Oxkeeper's printed median and the best of ZooKeeper's in
+//! that row. Its range is that of the same quotient in the single rounds.
 //!
 //! **Loads.** All ensembles run at the same time and are loaded in turn for 2 s, starting with
 //! another one in each round. Samples this short can miss rare pauses. Sessions are spread over all
@@ -16,19 +18,19 @@
 //! and the large writes from 12. The first 0.5 s of large writes, in which Oxkeeper stops
 //! zero-filling its log, is not measured.
 //!
-//! **Warm-up.** ZooKeeper first runs the measured loads for 90 s; 120 s with TLS, and 50 s with the
-//! 2 ms fsync. Each warm-up step and each sample waits for an idle machine, so that the JIT
-//! compiler can finish; a sample fails if that takes over 30 s. On few cores it still takes CPU
-//! time from some of ZooKeeper's samples. Each failover uses a new ensemble, which for ZooKeeper
-//! first takes writes for 5 s. Memory, restart and recovery have no warm-up beyond writing their
-//! data.
+//! **Warm-up.** Each ZooKeeper ensemble repeats the measured loads in passes of 24 s. It stops when
+//! its three JIT compilers together use less than 5 % of a core during a pass, or when another pass
+//! would exceed five minutes. Each warm-up step and each sample waits for an idle machine, so that
+//! the compilers can finish; a sample fails if that takes over 30 s. Each failover uses a new
+//! ensemble, which for ZooKeeper first takes writes for 5 s. Memory, restart and recovery have no
+//! warm-up beyond writing their data.
 //!
 //! **CPU and device bytes.** CPU is user and system time, without the JIT compiler. Idle CPU is
-//! measured after the loads. Device bytes are all writes to the block device, including file system
-//! metadata.
+//! measured after the loads, over 10 s, in which each session pings once. Device bytes are all
+//! writes to the block device, including file system metadata.
 //!
-//! **Echo server.** It has one thread and no tree. It parses ZooKeeper's framing, and answers with
-//! replies of the right length.
+//! **Echo server.** It is one process with one thread and no tree. It parses ZooKeeper's framing,
+//! and answers with replies of the right length. It does not speak TLS.
 //!
 //! **Memory.** The first two rows use a standalone server. In the others, a follower holds 20,000
 //! values of 20 kB. It is killed, misses a write to each value, and rejoins. Then all values are
@@ -37,8 +39,8 @@
 //! **Slow disk.** The preloaded library `dev/bench/slow_disk.c` delays each server's fsyncs. The
 //! files are in memory. For recovery, znodes have 10 kB.
 //!
-//! **TLS.** Client and quorum connections use mutual TLS with P-256 keys, and ZooKeeper uses Netty.
-//! Handshakes are not measured.
+//! **TLS.** Client and quorum connections use mutual TLS with P-256 keys. ZooKeeper needs Netty
+//! for that, so tuned NIO is left out. Handshakes are not measured.
 //!
 //! **Restart and reload.** One 30 kB znode is overwritten 20,000 times, which is too few for a
 //! snapshot. The restart follows `kill -9`, and lasts until the first session. Oxkeeper evicts such
@@ -53,11 +55,11 @@
 //! probe does not share is the server's.
 
 use super::loads::*;
-use super::{ECHO, Recorder, memory};
+use super::{ECHO, Recorder, TUNED_NETTY, TUNED_NIO, idle, memory};
 use crate::elections::{self, Event};
 use crate::endpoint::Certificates;
 use crate::ensemble::Ensemble;
-use crate::metric::Metric;
+use crate::java::Tuning;
 use crate::server::{ScratchDirectory, ServerKind};
 use crate::shapes::deployment::Deployment;
 use crate::{dataset, restarts, slow_disk};
@@ -85,12 +87,14 @@ pub(super) const PARTS: [Part; 6] = [
     Part { name: "failover", measure: failover },
 ];
 
-pub(super) const IDLE: &str = "Idle ensemble";
 pub(super) const RESTART: &str = "Restart after a crash, 600 MB of log";
 pub(super) const RELOAD: &str = "Reload pause, 600 MB of log";
 pub(super) const RECOVERY: &str = "Restore quorum, 300 MB behind";
 pub(super) const CRASH: &str = "Leader crashes (SIGKILL)";
 pub(super) const HANG: &str = "Leader hangs (SIGSTOP)";
+
+const NIO: (&str, Tuning) = (TUNED_NIO, Tuning::Nio);
+const NETTY: (&str, Tuning) = (TUNED_NETTY, Tuning::Netty);
 
 /// The settings of a run.
 pub(super) struct Run<'a> {
@@ -103,7 +107,8 @@ pub(super) struct Run<'a> {
 }
 
 fn plaintext(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
-    let mut targets = start(run, |kind| Ensemble::start(kind, run.directory, None, ""))?;
+    let mut targets =
+        start(run, &[NIO, NETTY], |kind| Ensemble::start(kind, run.directory, None, ""))?;
     let deployment = Deployment::start(&run.echo, 1, run.directory)?;
     targets.push(Target { name: ECHO, deployment, tls: None });
 
@@ -121,59 +126,51 @@ fn plaintext(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
         LARGE_READS,
         DISCOVERY,
     ];
-    alternate(run, recorder, &mut targets, &loads, Duration::from_secs(90))?;
+    alternate(run, recorder, &mut targets, &loads)?;
 
     targets.retain(|target| target.name != ECHO);
-    idle(run, recorder, &targets)
-}
-
-/// Measures all ensembles during the same periods.
-fn idle(run: &Run<'_>, recorder: &mut Recorder, targets: &[Target]) -> io::Result<()> {
-    let period = Duration::from_secs(5) / run.divisor.min(5);
-    // Lets the servers finish what the loads have caused.
-    std::thread::sleep(period);
-
-    for _ in 0..run.rounds {
-        let before: Vec<_> = targets.iter().map(|target| target.deployment.thread_cpu()).collect();
-        std::thread::sleep(period);
-        for (target, before) in targets.iter().zip(before) {
-            let mut used = Duration::ZERO;
-            for (thread, cpu) in target.deployment.thread_cpu() {
-                used += cpu.saturating_sub(before.get(&thread).copied().unwrap_or_default());
-            }
-            let sample = vec![(Metric::ServerCpuMs, used.div_duration_f64(period) * 1e3)];
-            recorder.record(IDLE, target.name, Ok(sample))?;
-        }
-    }
-    Ok(())
+    idle::measure(run, recorder, &targets)
 }
 
 fn tls(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     let certificates = Certificates::write(run.directory)?;
     let settings = certificates.ensemble_settings();
-    let mut targets = start(run, |kind| Ensemble::start(kind, run.directory, None, &settings))?;
+    let mut targets =
+        start(run, &[NETTY], |kind| Ensemble::start(kind, run.directory, None, &settings))?;
     for target in &mut targets {
         target.tls = Some(certificates.client_context()?);
     }
-    alternate(run, recorder, &mut targets, &[TLS_READS, TLS_WRITES], Duration::from_secs(120))
+    alternate(run, recorder, &mut targets, &[TLS_READS, TLS_WRITES])
 }
 
 /// The files are in memory, so that the real disk adds nothing to the model.
 fn slow_fsync(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     let scratch = ScratchDirectory::new(run.directory)?;
     let environment = slow_disk::environment(scratch.path(), 2)?;
-    let mut targets = start(run, |kind| {
+    let mut targets = start(run, &[NIO, NETTY], |kind| {
         Ensemble::start_with(kind, Path::new("/dev/shm"), None, "", environment.clone())
     })?;
-    alternate(run, recorder, &mut targets, &[FSYNC_WRITES, FSYNC_CLIENT], Duration::from_secs(50))
+    alternate(run, recorder, &mut targets, &[FSYNC_WRITES, FSYNC_CLIENT])
 }
 
+/// Starts an ensemble of each server, and another of ZooKeeper for each of the `tunings`.
 fn start(
     run: &Run<'_>,
+    tunings: &[(&'static str, Tuning)],
     start_ensemble: impl Fn(&ServerKind) -> io::Result<Ensemble>,
 ) -> io::Result<Vec<Target>> {
+    let mut servers = run.servers.clone();
+    for (_, kind) in &run.servers {
+        let ServerKind::Java(java) = kind else { continue };
+        for (name, tuning) in tunings {
+            let mut java = java.clone();
+            java.tuning = Some(*tuning);
+            servers.push((name, ServerKind::Java(java)));
+        }
+    }
+
     let mut targets = Vec::new();
-    for (name, kind) in &run.servers {
+    for (name, kind) in &servers {
         let deployment = Deployment::from_ensemble(start_ensemble(kind)?)?;
         dataset::populate(deployment.addresses()?[0])?;
         targets.push(Target { name, deployment, tls: None });

@@ -1,10 +1,12 @@
 //! Selects the figures for each marked section of the README and the performance page. The text
 //! around the markers is edited in the pages themselves.
 
+use super::idle::{IDLE, IDLE_SESSIONS};
 use super::loads::*;
 use super::memory::{EMPTY, REJOINING, REWRITTEN, SERVING, SMALL_ZNODES};
-use super::parts::{CRASH, HANG, IDLE, RECOVERY, RELOAD, RESTART};
-use super::{ECHO, OXKEEPER, ROUNDS, ZOOKEEPER};
+use super::parts::{CRASH, HANG, RECOVERY, RELOAD, RESTART};
+use super::{ECHO, OXKEEPER, ROUNDS, TUNED_NETTY, TUNED_NIO, ZOOKEEPER};
+use crate::java::{TUNED_FLAGS, Tuning};
 use crate::metric::Metric;
 use crate::report::{
     Samples, append_range, as_printed, distinct, median, number, significant, table, with_range,
@@ -19,17 +21,28 @@ pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
 }
 
 /// The README's rows: their labels, workloads and metrics.
-const HEADLINES: [(&str, &str, Metric); 9] = [
-    ("Longest write when the leader crashes, ms", CRASH, Metric::Milliseconds),
-    ("Longest write when the leader hangs, ms", HANG, Metric::Milliseconds),
+const HEADLINES: [(&str, &str, Metric); 10] = [
+    ("Longest write when the leader crashes (`syncLimit=5`), ms", CRASH, Metric::Milliseconds),
+    ("Longest write when the leader hangs (`syncLimit=5`), ms", HANG, Metric::Milliseconds),
     ("Followers' sessions disconnected by the crash, of 16", CRASH, Metric::Disconnected),
     ("Writes/s of 200 synchronous clients", SYNC_WRITES.title, Metric::PerSecond),
     ("Reads/s of 200 synchronous clients", SYNC_READS.title, Metric::PerSecond),
     ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
     ("CPU time per write of 50 kB, µs", MEDIUM_WRITES.title, Metric::ServerCpuUs),
     ("Memory for 1,000,000 znodes, MB", SMALL_ZNODES, Metric::Megabytes),
-    ("CPU time of an idle ensemble, ms/s", IDLE, Metric::ServerCpuMs),
+    ("Idle CPU time with 1,000 sessions, ms/s", IDLE_SESSIONS, Metric::ServerCpuMs),
+    ("Idle CPU time without sessions, ms/s", IDLE, Metric::ServerCpuMs),
 ];
+
+/// Returns the configuration of ZooKeeper with the best median among one workload's samples.
+fn best_zookeeper(samples: &Samples, metric: Metric) -> &'static str {
+    let cost = |server| {
+        let figure = median(&samples.values(server, metric.title()));
+        if metric == Metric::PerSecond { -figure } else { figure }
+    };
+    let measured = [ZOOKEEPER, TUNED_NIO, TUNED_NETTY].into_iter().filter(|it| !cost(it).is_nan());
+    measured.min_by(|one, other| cost(one).total_cmp(&cost(other))).unwrap_or(ZOOKEEPER)
+}
 
 fn readme(samples: &Samples) -> Vec<Section> {
     let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
@@ -37,8 +50,9 @@ fn readme(samples: &Samples) -> Vec<Section> {
 
     let rows = HEADLINES.map(|(label, workload, metric)| {
         let layout = if metric == Metric::Megabytes { &single } else { &repeated };
-        let [zookeeper, oxkeeper] = [ZOOKEEPER, OXKEEPER]
-            .map(|server| samples.of_workload(workload).values(server, metric.title()));
+        let samples = samples.of_workload(workload);
+        let [zookeeper, oxkeeper] = [best_zookeeper(&samples, metric), OXKEEPER]
+            .map(|server| samples.values(server, metric.title()));
         let factor = factor(as_printed(median(&zookeeper)), as_printed(median(&oxkeeper)), metric);
         (label, vec![layout.cell(&zookeeper), layout.cell(&oxkeeper), factor])
     });
@@ -72,12 +86,14 @@ fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
 
 fn performance(samples: &Samples) -> Vec<Section> {
     let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
-    let with_echo = Layout { servers: &[ECHO, ZOOKEEPER, OXKEEPER], ..repeated };
     let single = Layout { rounds: 1, ..repeated };
+    let tuned = Layout { servers: &[ZOOKEEPER, TUNED_NIO, TUNED_NETTY, OXKEEPER], ..repeated };
+    let with_echo = Layout { servers: &[tuned.servers, &[ECHO]].concat(), ..repeated };
 
     let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
     let small = small.map(|load| load.title);
-    let large = [DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES].map(|load| load.title);
+    let cpu = [SYNC_READS, SYNC_WRITES, DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES];
+    let cpu = cpu.map(|load| load.title);
     let large_writes = [MEDIUM_WRITES.title, LARGE_WRITES.title];
     let one_client = [ONE_CLIENT.title, FSYNC_CLIENT.title];
     let paced = [PACED_READS.title, PACED_WRITES.title];
@@ -88,18 +104,38 @@ fn performance(samples: &Samples) -> Vec<Section> {
     let conditions = distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n");
     vec![
         ("conditions", conditions),
-        ("fsyncs", slowest_fsyncs(samples)),
-        ("throughput", repeated.table("Operations/s", Metric::PerSecond, &small)),
-        ("latency", repeated.table("Median write latency, µs", Metric::P50Us, &one_client)),
-        ("tail-latency", repeated.table("99th percentile, µs", Metric::P99Us, &paced)),
-        ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &large)),
-        ("device", repeated.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
-        ("idle", repeated.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE])),
+        ("noise", format!("{} {}", warm_ups(samples), slowest_fsyncs(samples))),
+        ("tuning", tuning()),
+        ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &small)),
+        ("latency", tuned.table("Median write latency, µs", Metric::P50Us, &one_client)),
+        ("tail-latency", with_echo.table("99th percentile, µs", Metric::P99Us, &paced)),
+        ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &cpu)),
+        ("device", tuned.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
+        ("idle", tuned.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE, IDLE_SESSIONS])),
         ("memory", single.table("Resident MB", Metric::Megabytes, &memory)),
         ("failover", repeated.table("Longest write, ms", Metric::Milliseconds, &failovers)),
         ("disconnects", repeated.table("Disconnected sessions", Metric::Disconnected, &failovers)),
         ("restart", single.table("Milliseconds", Metric::Milliseconds, &restarts)),
     ]
+}
+
+fn tuning() -> String {
+    let [nio, netty] = [Tuning::Nio, Tuning::Netty].map(Tuning::transport_flag);
+    format!("```text\n{}\n{nio}  # NIO only\n{netty}  # Netty only\n```", TUNED_FLAGS.join("\n"))
+}
+
+/// Tells how far the JIT compilers were from quiet when the samples began.
+fn warm_ups(samples: &Samples) -> String {
+    let samples = samples.of_workload(WARM_UP);
+    let [seconds, percent] = [Metric::Seconds, Metric::CompilerPercent].map(|metric| {
+        let values =
+            samples.servers().into_iter().flat_map(|it| samples.values(it, metric.title()));
+        with_range(&values.collect::<Vec<_>>(), number)
+    });
+    format!(
+        "ZooKeeper's warm-ups took {seconds} s. At their end, an ensemble's JIT compilers used \
+         {percent} % of a core."
+    )
 }
 
 /// Tells how far the disk has disturbed the published samples.
@@ -112,7 +148,7 @@ fn slowest_fsyncs(samples: &Samples) -> String {
     )
 }
 
-/// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper.
+/// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper's best.
 struct Layout<'a> {
     samples: &'a Samples,
     servers: &'a [&'a str],
@@ -127,7 +163,9 @@ impl Layout<'_> {
     }
 
     fn columns(&self) -> Vec<&str> {
-        [self.servers, &["Oxkeeper ÷ ZooKeeper"]].concat()
+        let is_tuned = self.servers.contains(&TUNED_NIO);
+        let ratio = if is_tuned { "Oxkeeper ÷ best ZooKeeper" } else { "Oxkeeper ÷ ZooKeeper" };
+        [self.servers, &[ratio]].concat()
     }
 
     /// The ratio is the quotient of the printed medians, so that a reader can check it. Its range
@@ -138,8 +176,9 @@ impl Layout<'_> {
         let mut cells: Vec<_> = self.servers.iter().map(|it| self.cell(&values(it))).collect();
 
         let printed = |server| as_printed(median(&values(server)));
-        let ratio = printed(OXKEEPER) / printed(ZOOKEEPER);
-        let rounds = samples.ratios(OXKEEPER, ZOOKEEPER, metric.title());
+        let best = best_zookeeper(&samples, metric);
+        let ratio = printed(OXKEEPER) / printed(best);
+        let rounds = samples.ratios(OXKEEPER, best, metric.title());
         cells.push(append_range(ratio, &rounds, significant));
         cells
     }
@@ -176,10 +215,40 @@ mod tests {
         assert!(samples.load(file.path()).is_err());
 
         let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
-        assert!(page.contains("writes | 20 (n=3) | 100 (n=3) | 5 (3 to 10) |"), "{page}");
+        assert!(
+            page.contains("writes | 20 (n=3) | - | - | 100 (n=3) | - | 5 (3 to 10) |"),
+            "{page}"
+        );
         assert!(page.contains("(SIGKILL) | - | 7 (n=1) | - |"), "{page}");
         assert!(page.contains("on ZooKeeper failed: no leader"), "{page}");
-        assert!(readme.contains("crashes, ms | - | 7 (n=1) | - |"), "{readme}");
+        assert!(readme.contains("crashes (`syncLimit=5`), ms | - | 7 (n=1) | - |"), "{readme}");
+    }
+
+    #[test]
+    fn each_row_is_compared_with_its_own_best_configuration() {
+        let mut samples = Samples::default();
+        let rows = [
+            (SYNC_READS.title, Metric::PerSecond, [10.0, 40.0, 20.0, 80.0]),
+            (SYNC_WRITES.title, Metric::PerSecond, [50.0, 40.0, 20.0, 25.0]),
+            (IDLE, Metric::ServerCpuMs, [6.0, 4.0, 3.0, 9.0]),
+        ];
+        for (workload, metric, values) in rows {
+            let servers = [ZOOKEEPER, TUNED_NIO, TUNED_NETTY, OXKEEPER];
+            for (server, value) in servers.into_iter().zip(values) {
+                for _ in 0..ROUNDS {
+                    samples.record(workload, server, Ok(vec![(metric, value)]));
+                }
+            }
+        }
+        samples.record(SYNC_READS.title, ECHO, Ok(vec![(Metric::PerSecond, 90.0)]));
+
+        let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
+        for row in ["| 40 | 80 | 2.0× more |", "| 50 | 25 | 2.0× fewer |", "| 3 | 9 | 3.0× more |"]
+        {
+            assert!(readme.contains(row), "{row}: {readme}");
+        }
+        assert!(page.contains("reads | 10 | 40 | 20 | 80 | 90 (n=1) | 2 |"), "{page}");
+        assert!(page.contains("sessions | 6 | 4 | 3 | 9 | 3 |"), "{page}");
     }
 
     #[test]

@@ -102,12 +102,18 @@ impl Deployment {
     /// Java's compiler threads are left out. On a small machine they go on for minutes and can use
     /// as much as all other threads, but a server that has run for days no longer needs them.
     pub(crate) fn cpu(&self) -> Duration {
+        let compilers = self.compiler_cpu();
+        let all = self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok());
+        all.sum::<Duration>().saturating_sub(compilers)
+    }
+
+    /// CPU time of the JIT compilers of all servers so far.
+    pub(crate) fn compiler_cpu(&self) -> Duration {
         let mut compilers = self.compilers.borrow_mut();
         if self.kind.is_java() {
             compilers.extend(self.pids().into_iter().flat_map(|pid| threads(pid, is_compiler)));
         }
-        let all = self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok());
-        all.sum::<Duration>().saturating_sub(compilers.values().sum())
+        compilers.values().sum()
     }
 
     /// CPU time of each running thread, except Java's compilers. It is exact enough for an idle
