@@ -39,7 +39,7 @@ fn execute() -> Result<(), String> {
         .args([
             arg!([row] ... "Selects the rows whose names contain this"),
             arg!(--list "Prints the names of the rows"),
-            arg!(--publish "Also rewrites the performance page").conflicts_with("row"),
+            arg!(--publish "Also rewrites the performance page, whose rows must be selected"),
         ])
         .get_matches();
     let is_publishing = matches.get_flag("publish");

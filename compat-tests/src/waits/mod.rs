@@ -9,7 +9,7 @@
 //! **Rows.** Single requests, sessions, watches, locks and pipelines run through the leader, a
 //! follower and an observer, with three and five voters. Some also run with an observer master or
 //! local sessions. Further rows kill or stop the leader, also with quorum TLS and SASL, or restart
-//! a follower.
+//! a follower, or a leader that has a `dataLogDir`.
 //!
 //! **Counting.** Each operation is timed without a delay, with a round trip of 200 ms between all
 //! servers, and with fsyncs of 200 ms. The count is the additional time divided by the delay, so a
@@ -25,7 +25,7 @@
 //! **Leader changes and rejoining.** These rows use round trips of 300 ms and fsyncs of 600 ms, and
 //! no second delay. A leader change counts the longest write of a client that writes continuously
 //! and reconnects at once. After SIGTERM, Oxkeeper transfers leadership and ZooKeeper holds an
-//! election. Rejoining lasts from the start of a killed follower until its first write, with one
+//! election. Rejoining lasts from the start of a killed server until its first write, with one
 //! log to replay on Oxkeeper; for ZooKeeper, it starts when the JVM has bound the client port.
 //! Fixed timers and CPU time are subtracted, even where they overlap with waits. That lowers the
 //! counts, ZooKeeper's most, and hides a new fixed timer.
@@ -40,6 +40,10 @@
 //! A burst of writes needs only one fsync instead of two if it arrives before that fsync starts. If
 //! that happens twice to ZooKeeper and not to Oxkeeper, the row fails. This makes the fsync counts
 //! of `10 writes of 100 kB` unreliable, so the performance page omits them.
+//!
+//! The round trips of `dataLogDir/rejoin/leader` vary by two on both servers, and the row can fail
+//! for them. The other Oxkeeper members are still dialling their former leader, and connections
+//! that cross its own are replaced. No guarantee needs that, so it has no exception.
 
 pub mod count;
 mod recovery;

@@ -28,6 +28,7 @@ pub(super) const TRANSFER: Operation = Operation::new("leader stopped", |testbed
 });
 
 pub(super) const REJOIN: Operation = Operation::new("rejoin", rejoin);
+pub(super) const LEADER_REJOIN: Operation = Operation::new("rejoin", rejoin_leader);
 
 /// Returns the longest write of a client that keeps writing until a new leader commits.
 fn replace_leader(testbed: &mut Testbed, role: Role, stop: fn(&mut Ensemble, usize)) -> Duration {
@@ -58,31 +59,54 @@ fn replace_leader(testbed: &mut Testbed, role: Role, stop: fn(&mut Ensemble, usi
     longest
 }
 
-/// Lasts from the start of a killed server, which has missed a few writes, until its first write.
+/// Times the return of a killed learner.
 fn rejoin(testbed: &mut Testbed, role: Role) -> Duration {
     let member = testbed.member(role);
-    let address = testbed.ensemble.address(member);
-    let mut client = testbed.connect(Role::Leader);
-    let is_oxkeeper = testbed.ensemble.members[member].server.subject == Subject::Oxkeeper;
+    let client = testbed.connect(Role::Leader);
 
     // Each start begins a log, and Oxkeeper fsyncs the logs that it replays. A snapshot from the
     // leader keeps earlier samples from adding to this one.
-    if is_oxkeeper {
-        testbed.ensemble.kill(member);
-        testbed.ensemble.remove_data(member);
-        testbed.ensemble.start(member);
-        testbed.connect(role).close();
+    if is_oxkeeper(testbed, member) {
+        testbed.resynchronize(member);
     }
 
     testbed.slow_down();
     thread::sleep(SETTLING_TIME);
     testbed.ensemble.kill(member);
+    time_restart(testbed, member, client)
+}
+
+/// Times the return of a killed leader, which must also accept its successor's epoch.
+fn rejoin_leader(testbed: &mut Testbed, role: Role) -> Duration {
+    let member = testbed.member(role);
+    let follower = testbed.ensemble.address(testbed.member(Role::Follower));
+    let mut client = testbed.connect(Role::Follower);
+
+    // The election is not part of this row, so it runs without a delay.
+    testbed.ensemble.kill(member);
+    write(&mut client, follower);
+
+    testbed.slow_down();
+    thread::sleep(SETTLING_TIME);
+    let time = time_restart(testbed, member, client);
+
+    // It can lead again in a later sample; see `rejoin`.
+    if is_oxkeeper(testbed, member) {
+        testbed.resynchronize(member);
+    }
+    testbed.find_roles();
+    time
+}
+
+/// Lasts from the start of a killed server, which has missed a few writes, until its first write.
+fn time_restart(testbed: &mut Testbed, member: usize, mut client: Client) -> Duration {
+    let address = testbed.ensemble.address(member);
     client.call_all_ok(&vec![set(100); 10]);
 
     testbed.ensemble.spawn(member);
     // The JVM's start varies by more than the delay. ZooKeeper binds its client port before it
     // touches its files or its peers.
-    if !is_oxkeeper {
+    if !is_oxkeeper(testbed, member) {
         wait_for("the client port", || TcpStream::connect(address).ok());
     }
     let time = testbed.time(|| {
@@ -92,6 +116,10 @@ fn rejoin(testbed: &mut Testbed, role: Role) -> Duration {
 
     client.close();
     time
+}
+
+fn is_oxkeeper(testbed: &Testbed, member: usize) -> bool {
+    testbed.ensemble.members[member].server.subject == Subject::Oxkeeper
 }
 
 /// Repeats a write until it is acknowledged, and returns its zxid.

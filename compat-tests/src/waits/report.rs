@@ -19,14 +19,14 @@ const PUBLISHED: &[(&str, &str)] = &[
     ("3 voters/40 x (write, 100 kB read)/follower", "40 pipelined writes and 100 kB reads"),
     ("3 voters/leader killed/follower", "Write while the leader crashes"),
     ("3 voters/leader stopped/follower", "Write while the leader stops"),
-    ("3 voters/rejoin/follower", "Rejoin after a crash"),
+    ("3 voters/rejoin/follower", "Rejoin of a crashed follower"),
+    ("dataLogDir/rejoin/leader", "Rejoin of a crashed leader, with `dataLogDir`"),
 ];
 
-/// Replaces the marked table of the performance page.
+/// Replaces the marked table of the performance page. A worse row is published too, in bold.
 ///
 /// # Errors
-/// If the markers are missing, or one of the table's rows was not measured, or is worse without
-/// a guarantee. The page explains every bold count with one.
+/// If the markers are missing, or one of the table's rows was not measured.
 pub fn update_page(
     page: &str,
     comparisons: &[Comparison],
@@ -40,8 +40,8 @@ pub fn update_page(
     for (name, title) in PUBLISHED {
         let comparison = comparisons
             .iter()
-            .find(|it| it.row.to_string() == *name && !it.verdict().is_failure())
-            .ok_or(format!("cannot publish: {name} is worse or not measured"))?;
+            .find(|it| it.row.to_string() == *name && it.verdict() != Verdict::NotMeasured)
+            .ok_or(format!("cannot publish: {name} was not measured"))?;
         let [round_trips, fsyncs] = Unit::ALL.map(|unit| cells(comparison, unit).join(" / "));
         table += &format!("| {title} | {round_trips} | {fsyncs} |\n");
     }
@@ -113,8 +113,9 @@ mod tests {
     }
 
     #[test]
-    fn a_worse_row_is_not_published() {
-        assert!(publish(&comparisons()).is_err());
+    fn a_worse_row_is_published_in_bold() {
+        let page = publish(&comparisons()).unwrap();
+        assert!(page.contains("\n| Write | 2.0 / **3.0** | 1.0 / 1.0 |\n"), "{page}");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::count::Delays;
-use super::recovery::{FAILOVER, REJOIN, TRANSFER};
+use super::recovery::{FAILOVER, LEADER_REJOIN, REJOIN, TRANSFER};
 use super::requests::OPERATIONS;
 use super::testbed::Testbed;
 
@@ -53,6 +53,8 @@ pub(super) enum Feature {
     LocalSessions,
     /// Quorum TLS and SASL.
     QuorumSecurity,
+    /// A separate `dataLogDir`.
+    LogDirectory,
 }
 
 /// The configuration of an ensemble.
@@ -135,6 +137,9 @@ pub fn all() -> Vec<Row> {
 
     let secure = Setup { name: "TLS and SASL", feature: Some(Feature::QuorumSecurity), ..three };
     add(secure, &[FAILOVER, TRANSFER], &[Role::Follower]);
+
+    let separate = Setup { name: "dataLogDir", feature: Some(Feature::LogDirectory), ..three };
+    add(separate, &[LEADER_REJOIN], &[Role::Leader]);
     rows
 }
 
@@ -161,5 +166,6 @@ mod tests {
         for operation in OPERATIONS.iter().chain(&[FAILOVER, TRANSFER, REJOIN]) {
             (operation.time)(&mut testbed, Role::Follower);
         }
+        (LEADER_REJOIN.time)(&mut testbed, Role::Leader);
     }
 }

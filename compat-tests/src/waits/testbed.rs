@@ -17,6 +17,8 @@ use crate::quorum_security::{QuorumSecurity, Secrets};
 use crate::subject::{Subject, TemporaryDirectory, target_directory, workspace};
 
 pub(super) const SESSION_TIMEOUT_MS: i32 = 30_000;
+/// Relative to the directory in which a server runs.
+const LOG_DIRECTORY: &str = "logs";
 
 /// The voters and one observer.
 pub struct Testbed {
@@ -97,6 +99,19 @@ impl Testbed {
         assert_eq!(mode, Some(Mode::Leader), "the leader has changed");
     }
 
+    /// Replaces the files of a running follower with a snapshot from the leader.
+    pub(super) fn resynchronize(&mut self, member: usize) {
+        self.ensemble.kill(member);
+        self.ensemble.remove_data(member);
+        let logs = self.ensemble.members[member].server.directory.join(LOG_DIRECTORY);
+        if logs.exists() {
+            fs::remove_dir_all(logs).expect("removable logs");
+        }
+
+        self.ensemble.start(member);
+        self.connect_to(member).close();
+    }
+
     fn members(&self, role: Role) -> Vec<usize> {
         let mode = match role {
             Role::Leader => Mode::Leader,
@@ -161,6 +176,7 @@ fn plan(setup: &Setup, subject: Subject) -> Plan {
         Some(Feature::LocalSessions) => {
             plan.line("localSessionsEnabled", "true").line("localSessionsUpgradingEnabled", "true")
         }
+        Some(Feature::LogDirectory) => plan.line("dataLogDir", LOG_DIRECTORY),
         Some(Feature::QuorumSecurity) | None => plan,
     }
 }

@@ -98,6 +98,13 @@ const EXCEPTIONS: &[Exception] = &[
         limit: Limit::Fsyncs(8.0),
         guarantee: "a server votes and acknowledges only with durable files",
     },
+    Exception {
+        operations: &["rejoin"],
+        applies_to: |row| row.role == Role::Leader,
+        // The second directory and its marker file add five, and so does the new epoch.
+        limit: Limit::Fsyncs(18.0),
+        guarantee: "as for a follower; a missing log disk and corrupt epochs are detected",
+    },
 ];
 
 /// From best to worst.
@@ -194,6 +201,14 @@ mod tests {
         let name = "3 voters/leader stopped/follower";
         assert!(!compare(name, [9.0, 3.2], [9.0, 4.2]).verdict().is_failure());
         assert!(compare(name, [9.0, 4.0], [9.0, 5.0]).verdict().is_failure());
+    }
+
+    #[test]
+    fn only_a_rejoining_leader_may_need_the_fsyncs_of_a_new_epoch() {
+        let fails = |name, ours| compare(name, [9.0, 4.0], ours).verdict().is_failure();
+        assert!(!fails("dataLogDir/rejoin/leader", [9.0, 18.0]));
+        assert!(fails("dataLogDir/rejoin/leader", [9.0, 19.0]));
+        assert!(fails("3 voters/rejoin/follower", [9.0, 9.0]));
     }
 
     #[test]

@@ -125,7 +125,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "waits",
-        "[FILTER... | --publish] [--list]: counts the round trips and fsyncs that operations wait for, on \
+        "[FILTER...] [--publish] [--list]: counts the round trips and fsyncs that operations wait for, on \
          ZooKeeper and on Oxkeeper",
         waits::run,
     ),
