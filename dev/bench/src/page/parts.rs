@@ -7,7 +7,7 @@
 //! use ZooKeeper's defaults, with G1.
 //!
 //! **Ratios.** A ratio is the quotient of Oxkeeper's printed median and the best of ZooKeeper's in
-//! that row. Its range is that of the same quotient in the single rounds.
+//! that row. Its range is that of the same two servers' quotient in the single rounds.
 //!
 //! **Loads.** All ensembles run at the same time and are loaded in turn for 2 s, starting with
 //! another one in each round. Samples this short can miss rare pauses. Sessions are spread over all

@@ -30,8 +30,8 @@ const HEADLINES: [(&str, &str, Metric); 10] = [
     ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
     ("CPU time per write of 50 kB, µs", MEDIUM_WRITES.title, Metric::ServerCpuUs),
     ("Memory for 1,000,000 znodes, MB", SMALL_ZNODES, Metric::Megabytes),
-    ("Idle CPU time with 1,000 sessions, ms/s", IDLE_SESSIONS, Metric::ServerCpuMs),
-    ("Idle CPU time without sessions, ms/s", IDLE, Metric::ServerCpuMs),
+    ("CPU time of an idle ensemble with 1,000 sessions, ms/s", IDLE_SESSIONS, Metric::ServerCpuMs),
+    ("The same without sessions, ms/s", IDLE, Metric::ServerCpuMs),
 ];
 
 /// Returns the configuration of ZooKeeper with the best median among one workload's samples.
@@ -91,8 +91,8 @@ fn performance(samples: &Samples) -> Vec<Section> {
     let with_echo = Layout { servers: &[tuned.servers, &[ECHO]].concat(), ..repeated };
 
     let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
-    let small = small.map(|load| load.title);
-    let cpu = [SYNC_READS, SYNC_WRITES, DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES];
+    let rates = [small.map(|load| load.title).as_slice(), &[LARGE_READS.title]].concat();
+    let cpu = [SYNC_READS, DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES];
     let cpu = cpu.map(|load| load.title);
     let large_writes = [MEDIUM_WRITES.title, LARGE_WRITES.title];
     let one_client = [ONE_CLIENT.title, FSYNC_CLIENT.title];
@@ -106,7 +106,7 @@ fn performance(samples: &Samples) -> Vec<Section> {
         ("conditions", conditions),
         ("noise", format!("{} {}", warm_ups(samples), slowest_fsyncs(samples))),
         ("tuning", tuning()),
-        ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &small)),
+        ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &rates)),
         ("latency", tuned.table("Median write latency, µs", Metric::P50Us, &one_client)),
         ("tail-latency", with_echo.table("99th percentile, µs", Metric::P99Us, &paced)),
         ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &cpu)),
@@ -133,8 +133,8 @@ fn warm_ups(samples: &Samples) -> String {
         with_range(&values.collect::<Vec<_>>(), number)
     });
     format!(
-        "ZooKeeper's warm-ups took {seconds} s. At their end, an ensemble's JIT compilers used \
-         {percent} % of a core."
+        "ZooKeeper's warm-ups took {seconds} s, and ended with its JIT compilers at {percent} % of \
+         a core."
     )
 }
 
