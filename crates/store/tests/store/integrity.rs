@@ -1,4 +1,7 @@
 //! Detection and repair of files that are changed under a running server, on the real disk.
+//!
+//! No test of this binary may start a process. Until its `exec`, a child holds the locks of all
+//! other tests, whose directories then seem to be in use.
 
 use crate::common;
 
@@ -84,9 +87,13 @@ impl RunningStore {
         self.try_repair(TreeState::Serving(LAST)).0.unwrap_err().to_string()
     }
 
-    fn shell(&self, script: &str) {
-        let mut command = std::process::Command::new("sh");
-        assert!(command.args(["-ec", script]).current_dir(&self.root).status().unwrap().success());
+    /// Returns a path below the parent of both directories.
+    fn at(&self, path: &str) -> PathBuf {
+        self.root.path().join(path)
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.at(from), self.at(to)).unwrap();
     }
 
     fn crash_and_start(self) -> (Store, TempDir) {
@@ -126,6 +133,13 @@ impl RepairHooks for Server<'_> {
 
 fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
     File::options().write(true).open(path).unwrap().write_all_at(bytes, offset).unwrap();
+}
+
+fn remove_files_below(directory: &Path) {
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() { remove_files_below(&path) } else { fs::remove_file(path).unwrap() }
+    }
 }
 
 fn replace_by_copy(path: &Path) {
@@ -325,11 +339,14 @@ fn each_state_file_is_written_again_without_a_snapshot() {
     let own = ["oxkeeper.members", "oxkeeper.epochs", "oxkeeper.logdir"];
     for name in own.into_iter().chain(["acceptedEpoch", "currentEpoch", "../myid"]) {
         let before = fs::read(server.path(name)).unwrap();
-        for command in ["rm", ": >"] {
-            server.shell(&format!("{command} data/version-2/{name}"));
-            assert_eq!(server.store().check().unwrap().len(), 1, "{command} {name}");
+        for change in ["removed", "emptied"] {
+            match change {
+                "removed" => fs::remove_file(server.path(name)).unwrap(),
+                _ => fs::write(server.path(name), "").unwrap(),
+            }
+            assert_eq!(server.store().check().unwrap().len(), 1, "{name} {change}");
             server.repair();
-            assert_eq!(fs::read(server.path(name)).unwrap(), before, "{command} {name}");
+            assert_eq!(fs::read(server.path(name)).unwrap(), before, "{name} {change}");
         }
     }
     assert!(!server.path("snapshot.100000002").exists());
@@ -338,28 +355,35 @@ fn each_state_file_is_written_again_without_a_snapshot() {
 #[test]
 fn an_edited_state_file_is_not_overwritten() {
     let mut server = RunningStore::start();
-    server.shell("echo 7 >data/myid");
+    fs::write(server.at("data/myid"), "7\n").unwrap();
     server.repair();
-    server.shell("echo server.7 >data/version-2/oxkeeper.members");
+    fs::write(server.path("oxkeeper.members"), "server.7\n").unwrap();
     assert!(server.obstacle().contains("did not write"));
-    server.shell("grep -q 7 data/myid; grep -q 7 data/version-2/oxkeeper.members");
+    assert_eq!(fs::read(server.at("data/myid")).unwrap(), b"7\n");
+    assert_eq!(fs::read(server.path("oxkeeper.members")).unwrap(), b"server.7\n");
 }
 
 #[test]
 fn new_files_follow_a_moved_directory() {
     for (data, log) in [("data", "log"), ("data/version-2", "log/version-2")] {
         let mut server = RunningStore::start();
-        server.shell(&format!("mv {data} a; mv {log} b; mkdir {data}"));
+        server.rename(data, "a");
+        server.rename(log, "b");
+        fs::create_dir(server.at(data)).unwrap();
         assert!(matches!(server.store().warning(), Some(DirectoryWarning::Moved(..))));
         assert_eq!(server.store().check().unwrap(), []);
 
-        server.shell("find a b -type f -delete");
+        remove_files_below(&server.at("a"));
+        remove_files_below(&server.at("b"));
         server.repair();
         server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
         server.log.sync().unwrap();
         server.store().epochs().set_accepted(2, false).unwrap();
 
-        server.shell(&format!("rmdir {data}; test ! -e {log}; mv a {data}; mv b {log}"));
+        fs::remove_dir(server.at(data)).unwrap();
+        assert!(!server.at(log).exists());
+        server.rename("a", data);
+        server.rename("b", log);
         assert_eq!(server.store().warning(), None);
         assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"2");
         assert_eq!(server.crash_and_start().0.startup_findings().last, Zxid(LAST.0 + 1));
@@ -369,7 +393,12 @@ fn new_files_follow_a_moved_directory() {
 #[test]
 fn files_that_are_moved_back_into_a_new_parent_are_intact() {
     let server = RunningStore::start();
-    server.shell("mv data old; mkdir data; mv old/* data; rmdir old");
+    server.rename("data", "old");
+    fs::create_dir(server.at("data")).unwrap();
+    server.rename("old/version-2", "data/version-2");
+    server.rename("old/myid", "data/myid");
+    fs::remove_dir(server.at("old")).unwrap();
+
     assert_eq!(server.store().check().unwrap(), []);
     server.store().data_directories().check_not_moved().unwrap();
 }
@@ -377,25 +406,35 @@ fn files_that_are_moved_back_into_a_new_parent_are_intact() {
 #[test]
 fn a_log_that_was_moved_out_is_lost() {
     let server = RunningStore::start();
-    server.shell(&format!("mv log/version-2/{OPEN} log"));
+    server.rename(&format!("log/version-2/{OPEN}"), &format!("log/{OPEN}"));
     assert_eq!(server.store().lost_log().unwrap(), Some(Zxid(LAST.0 - 1)));
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
-    for (script, reason, location) in [
-        ("rm -r data", "its parent", ""),
-        ("rm -r data; mkdir data", "its parent", "data"),
-        ("rm -r data/version-2; mkdir data/version-2", "replaced", "data/version-2"),
-        ("mv data/version-2 old; rm -r old", "another path", "data"),
+    for (directory, change, reason, location) in [
+        ("data", "removed", "its parent", ""),
+        ("data", "recreated", "its parent", "data"),
+        ("data/version-2", "recreated", "replaced", "data/version-2"),
+        ("data/version-2", "moved and removed", "another path", "data"),
     ] {
+        let case = format!("{directory} {change}");
         let mut server = RunningStore::start();
-        server.shell(script);
+        if change == "moved and removed" {
+            server.rename(directory, "old");
+            fs::remove_dir_all(server.at("old")).unwrap();
+        } else {
+            fs::remove_dir_all(server.at(directory)).unwrap();
+        }
+        if change == "recreated" {
+            fs::create_dir(server.at(directory)).unwrap();
+        }
+
         let (outcome, is_held) = server.try_repair(TreeState::Serving(LAST));
         let obstacle = outcome.unwrap_err().to_string();
-        assert!(is_held && obstacle.contains(reason), "{script}: {obstacle}");
-        assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{script}");
+        assert!(is_held && obstacle.contains(reason), "{case}: {obstacle}");
+        assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{case}");
 
         server.store().data_directories().check_not_moved().unwrap_err();
         let saved = server.store().rescue(LAST, |mut writer| {
@@ -403,7 +442,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
             writer.finish(SnapshotEnd::default())
         });
         let expected = server.root.path().join(location).join("oxkeeper.rescue.snapshot.100000002");
-        assert!(saved.unwrap() == expected && expected.exists(), "{script}");
+        assert!(saved.unwrap() == expected && expected.exists(), "{case}");
     }
 }
 
