@@ -166,6 +166,20 @@ mod tests {
         for operation in OPERATIONS.iter().chain(&[FAILOVER, TRANSFER, REJOIN]) {
             (operation.time)(&mut testbed, Role::Follower);
         }
-        (LEADER_REJOIN.time)(&mut testbed, Role::Leader);
+    }
+
+    #[test]
+    fn a_leader_rejoins_with_its_log_directory() {
+        let row = *all().last().unwrap();
+        assert_eq!(row.to_string(), "dataLogDir/rejoin/leader");
+        let mut testbed = Testbed::start(&row.setup, Some(&oxkeeper_binary()));
+        testbed.slow = None;
+        let old_leader = testbed.member(Role::Leader);
+
+        (row.operation.time)(&mut testbed, row.role);
+
+        assert_ne!(testbed.member(Role::Leader), old_leader);
+        let directory = &testbed.ensemble.members[old_leader].server.directory;
+        assert!(directory.join("logs/version-2").is_dir());
     }
 }
