@@ -3,18 +3,22 @@
 use crate::kubernetes::release::Release;
 use crate::kubernetes::volumes;
 
+const ALL_PODS: &str = "pods --selector statefulset.kubernetes.io/pod-name";
+
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
 fn pod_restarts_and_a_lost_volume_lose_no_write() {
     let release = Release::install("restart", 3);
     release.check_tools("ip");
     release.rolling_restart();
-    release.run("delete the leader", &format!("kubectl delete pod {}", release.leader()));
-    release.run("delete all pods", "kubectl delete pods --all");
+    let delete =
+        |name, objects: &str| release.run_and_check(name, || release.shell.delete(objects));
+    delete("delete the leader", &format!("pod/{}", release.leader()));
+    delete("delete all pods", ALL_PODS);
 
     // The first server is the one that may found an ensemble, so its loss is the riskiest.
     let volume = volumes::volume_of(release.shell, "zk-0");
-    release.run("delete a volume", "kubectl delete pvc/data-zk-0 pod/zk-0");
+    delete("delete a volume", "pvc/data-zk-0 pod/zk-0");
     assert_ne!(volumes::volume_of(release.shell, "zk-0"), volume);
 }
 
@@ -28,7 +32,7 @@ fn full_restart_forms_a_quorum_with_a_minority_missing() {
         for pod in missing {
             volumes::take_offline(release.shell, pod);
         }
-        release.shell.run("kubectl delete pods --all");
+        release.shell.delete(ALL_PODS);
         release.check_ensemble(3, 5);
         for pod in missing {
             volumes::bring_online(release.shell, pod);

@@ -44,4 +44,19 @@ impl Shell {
             Err(error) => panic!("{error}"),
         }
     }
+
+    /// Deletes pods or volume claims, and waits until their UIDs are gone. kubectl's own wait can
+    /// hang if the StatefulSet has already created a pod with the same name.
+    pub(super) fn delete(self, objects: &str) {
+        let uids_of = |objects: &str| {
+            self.run(&format!("kubectl get {objects} --no-headers -o custom-columns=:metadata.uid"))
+        };
+        let deleted = uids_of(objects);
+        self.run(&format!("kubectl delete {objects} --wait=false"));
+
+        CLUSTER_WAIT.until(format!("the deletion of {objects}"), || {
+            let existing = uids_of("pods,pvc");
+            !deleted.split_whitespace().any(|uid| existing.contains(uid))
+        });
+    }
 }
