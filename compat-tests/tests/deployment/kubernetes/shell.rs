@@ -52,6 +52,7 @@ impl Shell {
             self.run(&format!("kubectl get {objects} --no-headers -o custom-columns=:metadata.uid"))
         };
         let deleted = uids_of(objects);
+        assert!(!deleted.trim().is_empty(), "nothing matches {objects}");
         self.run(&format!("kubectl delete {objects} --wait=false"));
 
         CLUSTER_WAIT.until(format!("the deletion of {objects}"), || {
