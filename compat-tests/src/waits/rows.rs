@@ -173,7 +173,7 @@ mod tests {
         let row = *all().last().unwrap();
         assert_eq!(row.to_string(), "dataLogDir/rejoin/leader");
         let mut testbed = Testbed::start(&row.setup, Some(&oxkeeper_binary()));
-        testbed.slow = None;
+        testbed.slow = Some((Unit::RoundTrips, Duration::from_millis(2)));
         let old_leader = testbed.member(Role::Leader);
 
         (row.operation.time)(&mut testbed, row.role);
