@@ -10,7 +10,6 @@ use crate::build::SHIPPED;
 use crate::clients::target;
 use crate::prerequisites::{self, COMPILERS, JAVA_CLIENTS, KILL, NETWORK, TLS_TOOLS};
 use crate::process::{cargo, execute};
-use crate::stage;
 
 /// # Errors
 /// If something cannot be installed or built, or a scenario fails.
@@ -44,12 +43,9 @@ pub(crate) fn build_previous(root: &Path) -> Result<PathBuf, String> {
     }
 
     let sources = released::unpack(root, &target(), PREVIOUS_VERSION, PREVIOUS_SOURCE);
-    // Before 0.7.0, the shipped server was built with `release`.
-    let manifest = stage::read(&sources.join("Cargo.toml"))?;
-    let profile = if manifest.contains("[profile.shipped]") { SHIPPED } else { "release" };
 
     let mut build = cargo(&sources);
     build.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
-    execute(build.args(["--profile", profile]))?;
-    Ok(sources.join("target").join(profile).join("oxkeeper"))
+    execute(build.args(["--profile", SHIPPED]))?;
+    Ok(sources.join("target").join(SHIPPED).join("oxkeeper"))
 }

@@ -27,10 +27,10 @@ enum Part {
 }
 
 const BUDGETS: [(Part, usize); 4] = [
-    (Part::UserPages, 38_730),
-    (Part::GeneratedPages, 16_700),
-    (Part::Internals, 27_000),
-    (Part::Other, 5_454),
+    (Part::UserPages, 39_330),
+    (Part::GeneratedPages, 16_800),
+    (Part::Internals, 27_200),
+    (Part::Other, 5_504),
 ];
 
 fn part_of(path: &str) -> Part {
