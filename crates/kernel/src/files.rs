@@ -17,6 +17,20 @@ use std::fs::File;
 /// A pipe that polls as writable accepts this many bytes without blocking, and in one piece.
 pub const ATOMIC_PIPE_BYTES: usize = libc::PIPE_BUF;
 
+/// Returns the size of the largest folio, the unit of the Linux page cache. [`evict`] drops only
+/// whole folios.
+pub fn max_folio_bytes() -> usize {
+    max_folio_bytes_for(rustix::param::page_size())
+}
+
+fn max_folio_bytes_for(page_bytes: usize) -> usize {
+    // A folio has at most as many pages as one page table has entries, and the index of the page
+    // cache cannot split one of more than 2,048.
+    const PAGE_TABLE_ENTRY_BYTES: usize = 8;
+    const MAX_PAGES: usize = 2048;
+    page_bytes * (page_bytes / PAGE_TABLE_ENTRY_BYTES).min(MAX_PAGES)
+}
+
 #[cfg(linux_calls)]
 mod calls {
     use rustix::fs::{Advice, AtFlags, MemfdFlags, SeekFrom, StatxFlags};
@@ -241,6 +255,11 @@ mod tests {
     use super::*;
     use std::fs::File;
     use std::os::unix::fs::FileExt as _;
+
+    #[test]
+    fn the_largest_folio_grows_with_the_page_size() {
+        assert_eq!([4, 16, 64].map(|kib| max_folio_bytes_for(kib << 10) >> 20), [2, 32, 128]);
+    }
 
     #[test]
     fn seeking_in_a_sparse_file_never_skips_data() {

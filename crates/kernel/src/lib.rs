@@ -13,7 +13,7 @@
 //! - The server does not preallocate transaction logs in the background, delete large files in
 //!   steps, or evict old logs from the page cache. Snapshots are fsynced every 8 MiB under load,
 //!   and are verified from the page cache instead of the disk.
-//! - After a crash, startup always copies the last transaction log.
+//! - After a crash, startup always overwrites the whole last transaction log.
 //! - The server does not use huge pages, return freed memory explicitly, or detect container memory
 //!   limits.
 //! - The server does not limit how much unsent output the kernel buffers per client; on Linux,

@@ -18,10 +18,11 @@
 //! | `flock` | warning; a second process is not locked out |
 //! | fsync of a directory (or an unreadable directory), or of a read-only descriptor | one warning |
 //! | extending `ftruncate` | write the last byte, as ZooKeeper does |
-//! | `statx` with birth times | copy the whole last log after a crash |
+//! | `statx` with birth times | overwrite the whole last log after a crash |
 //! | `SEEK_DATA` | read the padding |
 //! | `sync_file_range` | periodic fsyncs only |
-//! | `fadvise`, file leases | none; only speed is lost |
+//! | `fadvise` | none; after a failed fsync, ext4 may lose the log's unacknowledged records |
+//! | file leases | none; only speed is lost |
 
 pub mod atomic_file;
 pub(crate) mod chunk;

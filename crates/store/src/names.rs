@@ -33,6 +33,8 @@ pub const SESSIONS: &str = "oxkeeper.sessions";
 pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
 /// A copy of the torn tail that startup has last removed from a log, kept for the operator.
 pub const TORN_TAIL: &str = "oxkeeper.torn";
+/// The prefix of the complete copy of a log, until that copy has replaced the log.
+pub const LOG_COPY_PREFIX: &str = "oxkeeper.copy.";
 /// The prefix of unfinished files, which the next start removes.
 pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 /// The preallocated file that becomes the next log.

@@ -15,7 +15,6 @@
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 
-pub(crate) mod background_copy;
 pub mod epochs;
 pub mod evidence;
 mod handoff;
@@ -23,6 +22,7 @@ mod history;
 #[cfg(feature = "sim")]
 mod in_memory;
 mod log_copy;
+pub(crate) mod log_replacement;
 mod log_summary;
 pub(crate) mod log_tail;
 mod replay;

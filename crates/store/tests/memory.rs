@@ -6,7 +6,7 @@
 //! | operation | memory |
 //! |---|---|
 //! | reading a log | 256 KiB, or one larger record |
-//! | rewriting a log in place | 4 MiB, plus two records |
+//! | rewriting a log in place | one folio (2 MiB with 4 KiB pages) and 512 KiB, plus two larger records |
 //! | copying a log in `backup` | 2 MiB, or one larger record |
 //! | verifying in `backup --once` | one record or znode, plus the Stats that each epoch's first transaction changes; the tree for a trial restore |
 //! | searching a log in `history` | 3 MiB of read-ahead, plus one record |
@@ -34,8 +34,8 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 const RECORDS: i64 = 1500;
 const RECORD_BYTES: usize = 20_000;
-/// A window, a piece that is written, and small change.
-const ALLOWED_BYTES: usize = 3 << 20;
+/// A window and small change. A folio is allowed in addition.
+const ALLOWED_BYTES: usize = 1 << 20;
 
 /// Runs something that may hold no more than this beside what is there already.
 fn assert_bounded_memory<T>(operation: &str, run: impl FnOnce() -> T) -> T {
@@ -44,7 +44,7 @@ fn assert_bounded_memory<T>(operation: &str, run: impl FnOnce() -> T) -> T {
     let result = run();
     let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     assert!(
-        peak_bytes <= ALLOWED_BYTES,
+        peak_bytes <= ALLOWED_BYTES + oxkeeper_kernel::files::max_folio_bytes(),
         "{operation} held {peak_bytes} bytes of a log of {} bytes",
         RECORDS as usize * RECORD_BYTES
     );

@@ -355,7 +355,9 @@ impl DiskFile for RealFile {
     fn evict_range(&self, range: Range<u64>) -> io::Result<()> {
         // Skip an empty range: without a length, `evict` would not be limited to the range.
         let Some(length) = NonZeroU64::new(range.end - range.start) else { return Ok(()) };
-        // Eviction is only advice to the kernel, so a failure costs only speed.
+        // Without the eviction, ext4 may lose records that startup overwrites after a failed fsync
+        // (`recovery::log_copy`). The failure is still ignored: some systems lack the call, and
+        // ZooKeeper starts there without overwriting anything.
         let _ = oxkeeper_kernel::files::evict(&self.file, range.start, Some(length));
         Ok(())
     }

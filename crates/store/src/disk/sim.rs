@@ -13,7 +13,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 const SECTOR_BYTES: u64 = 512;
 type Sector = [u8; SECTOR_BYTES as usize];
@@ -59,6 +59,28 @@ struct State {
     power_cut_at_rename: Option<String>,
     /// The operation before which the power has failed; `None` while the power is on.
     interrupted_operation: Option<String>,
+    /// `Some` if the disk behaves like an SMB share.
+    share: Option<SmbShare>,
+}
+
+/// The open files of an SMB share, where a rename onto an open file deletes it and then fails.
+#[derive(Default)]
+struct SmbShare {
+    /// The inode of each handle, and a reference that lives as long as the handle.
+    handles: Vec<(u64, Weak<()>)>,
+    /// The inode that a rename has deleted at each path. The name is unusable while it is open.
+    deleted: BTreeMap<PathBuf, u64>,
+}
+
+impl SmbShare {
+    /// Returns whether a rename to `to` fails. `target` is the inode that has this name.
+    fn refuses_rename(&mut self, to: &Path, target: Option<u64>) -> bool {
+        self.handles.retain(|(_, handle)| handle.strong_count() > 0);
+        let target = target.or(self.deleted.remove(to));
+        let open = target.filter(|inode| self.handles.iter().any(|(open, _)| open == inode));
+        self.deleted.extend(open.map(|inode| (to.to_owned(), inode)));
+        open.is_some()
+    }
 }
 
 /// Counters of operations.
@@ -305,6 +327,12 @@ impl SimDisk {
         self.state().reports_errors_once = true;
     }
 
+    /// Makes a rename onto an open file delete that file and fail, as Linux's SMB client does. Only
+    /// files that are opened afterwards count.
+    pub fn act_as_smb_share(&self) {
+        self.state().share = Some(SmbShare::default());
+    }
+
     /// Returns an independent copy with the same visible and durable state.
     pub fn fork(&self) -> Self {
         let state = self.state();
@@ -324,6 +352,7 @@ impl SimDisk {
             operations_until_power_cut: None,
             power_cut_at_rename: None,
             interrupted_operation: None,
+            share: state.share.as_ref().map(|_| SmbShare::default()),
         })))
     }
 
@@ -337,6 +366,9 @@ impl SimDisk {
         state.operations_until_power_cut = None;
         state.power_cut_at_rename = None;
         state.interrupted_operation = None;
+        if let Some(share) = &mut state.share {
+            share.handles.clear();
+        }
     }
 
     /// Cuts the power. The seed chooses which part of the data that was not fsynced is left.
@@ -625,6 +657,11 @@ impl Disk for SimDisk {
             }
         }
 
+        let handle = Arc::new(());
+        if let Some(share) = &mut state.share {
+            share.handles.push((inode, Arc::downgrade(&handle)));
+        }
+
         let reported_failures = AtomicU64::new(state.files[&inode].failures);
         Ok(Arc::new(SimFile {
             disk: self.clone(),
@@ -632,12 +669,22 @@ impl Disk for SimDisk {
             generation: state.generation,
             writable: mode != OpenMode::Read,
             reported_failures,
+            _handle: handle,
         }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin("rename", to)?;
+
+        let target = state.visible.get(to).copied();
+        if state.share.as_mut().is_some_and(|share| share.refuses_rename(to, target)) {
+            if let Some(inode) = state.visible.remove(to) {
+                state.pending_names.push(NameChange::Unlink(to.to_owned(), inode));
+            }
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+
         let inode = state.visible.remove(from).ok_or_else(|| missing(from))?;
         state.visible.insert(to.to_owned(), inode);
         state.pending_names.push(NameChange::Rename(from.to_owned(), to.to_owned(), inode));
@@ -712,6 +759,8 @@ struct SimFile {
     writable: bool,
     /// The inode's number of failed fsyncs when this file was opened or last fsynced.
     reported_failures: AtomicU64,
+    /// Tells an [`SmbShare`] that the file is still open.
+    _handle: Arc<()>,
 }
 
 impl SimFile {

@@ -100,9 +100,9 @@ impl SyncProof {
     }
 }
 
-/// Removes `oxkeeper.clean`, so that the next start copies the log instead of trusting it. The
-/// removal needs no fsync. The copy protects against records that exist only in the page cache, and
-/// a power cut that undoes the removal also empties the page cache.
+/// Removes `oxkeeper.clean`, so that the next start rewrites the log instead of trusting it. The
+/// removal needs no fsync. The rewrite protects against records that exist only in the page cache,
+/// and a power cut that undoes the removal also empties the page cache.
 pub(crate) fn discard(disk: &DiskRef, directory: &Path) {
     let _ = disk.remove(&directory.join(names::CLEAN_MARKER));
 }

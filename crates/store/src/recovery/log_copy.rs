@@ -3,8 +3,9 @@
 use super::Tail;
 use crate::disk::DiskFile;
 use crate::format::log::{END_OF_RECORD, FILE_HEADER, known_record_at};
-use crate::format::log_bytes::LogBytes as _;
+use crate::format::log_bytes::{LogBytes as _, WINDOW_BYTES};
 use crate::txn_log::reader::LogFile;
+use oxkeeper_kernel::files::max_folio_bytes;
 use std::io;
 use std::ops::Range;
 
@@ -12,9 +13,6 @@ use std::ops::Range;
 /// one long fsync.
 const SYNC_INTERVAL_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
-/// The size of the largest folio, the unit of the Linux page cache. Eviction drops only whole
-/// folios.
-const FOLIO_BYTES: usize = 2 << 20;
 
 /// Writes a file from front to back.
 struct SequentialWriter<'a> {
@@ -64,8 +62,19 @@ pub(super) fn copy(file: &LogFile, range: Range<usize>, to: &dyn DiskFile) -> io
 /// Copies the valid records of the last log and checks each again. The first check read the page
 /// cache, which may have dropped those pages since, and the disk may hold something else.
 pub(super) fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Result<()> {
-    let end = copy_records(file, tail.end, to, || true)?;
-    if end < tail.end { Err(changed(file, end)) } else { Ok(()) }
+    let mut bytes = file.bytes();
+    let mut copy = SequentialWriter::new(to);
+    copy.write(bytes.get(0..FILE_HEADER.len())?)?;
+
+    let mut offset = FILE_HEADER.len();
+    while offset < tail.end {
+        let end = known_record_at(&mut bytes, offset)?.ok_or_else(|| changed(file, offset))?.end();
+        // The last record may lack its end marker.
+        copy.write(bytes.get(offset..end - 1)?)?;
+        copy.write(&[END_OF_RECORD])?;
+        offset = end;
+    }
+    copy.flush()
 }
 
 fn changed(file: &LogFile, offset: usize) -> io::Error {
@@ -74,61 +83,44 @@ fn changed(file: &LogFile, offset: usize) -> io::Error {
 
 /// Writes the records of a range again through `to`, a descriptor of the same file, and checks each
 /// first. They are the same bytes at the same offsets, so a crash corrupts none that was durable.
+/// The range begins at a record, or at 0 to include the file header.
 pub(super) fn overwrite_records(
     file: &LogFile,
     range: Range<usize>,
     to: &dyn DiskFile,
 ) -> io::Result<()> {
+    let folio_bytes = max_folio_bytes();
     let mut bytes = file.bytes();
-    let mut pending = Vec::new();
+    let mut pending = Vec::with_capacity(range.len().min(folio_bytes + WINDOW_BYTES));
     let mut written = range.start;
+    if written == 0 {
+        pending.extend_from_slice(bytes.get(0..FILE_HEADER.len())?);
+    }
 
     while written < range.end {
         let offset = written + pending.len();
         let end = known_record_at(&mut bytes, offset)?.ok_or_else(|| changed(file, offset))?.end();
+        // Doubling the buffer for a large record would exceed the memory bound.
+        pending.reserve_exact(end - offset);
         pending.extend_from_slice(bytes.get(offset..end - 1)?);
         pending.push(END_OF_RECORD);
 
         // Write only up to a folio boundary, except at the end of the range. The eviction below
         // drops whole folios, so all records of a folio must have been read by then.
-        let until = if end < range.end { end - end % FOLIO_BYTES } else { end };
+        let until = if end < range.end { end - end % folio_bytes } else { end };
         if until > written {
             // Evict the pages before writing them again. After a failed write they may have a stale
             // block mapping: ext4 can write them into an extent that stays marked as unwritten, and
             // later reads as zeros. New pages get a new mapping. The disk may lack the evicted
             // records, so they must be in `pending` by now.
-            let first_folio = written - written % FOLIO_BYTES;
-            to.evict_range(first_folio as u64..until.next_multiple_of(FOLIO_BYTES) as u64)?;
+            let first_folio = written - written % folio_bytes;
+            to.evict_range(first_folio as u64..until.next_multiple_of(folio_bytes) as u64)?;
             to.write_all_at(&pending[..until - written], written as u64)?;
+            // The disk then works while the next folio is read, which shortens the final fsync.
+            to.write_back(written as u64..until as u64, false)?;
             pending.drain(..until - written);
             written = until;
         }
     }
     Ok(())
-}
-
-/// Copies a log up to `until` or the first invalid record, as long as `should_continue` returns
-/// true. Returns the end of the last copied record.
-pub(crate) fn copy_records(
-    file: &LogFile,
-    until: usize,
-    to: &dyn DiskFile,
-    should_continue: impl Fn() -> bool,
-) -> io::Result<usize> {
-    let mut bytes = file.bytes();
-    let mut copy = SequentialWriter::new(to);
-    copy.write(bytes.get(0..FILE_HEADER.len())?)?;
-
-    let mut offset = FILE_HEADER.len();
-    while offset < until && should_continue() {
-        let Some(record) = known_record_at(&mut bytes, offset)? else { break };
-        let end = record.end();
-        // The last record may lack its end marker.
-        copy.write(&bytes.get(offset..end)?[..end - offset - 1])?;
-        copy.write(&[END_OF_RECORD])?;
-        offset = end;
-    }
-
-    copy.flush()?;
-    Ok(offset)
 }

@@ -1,12 +1,12 @@
 //! Repairs the tail of the transaction log after a crash, before the server appends to it. Both
 //! Oxkeeper and ZooKeeper can read the result.
 
-use super::log_copy::{copy, copy_known_records, overwrite_records};
-use crate::disk::atomic_file::replace_with;
-use crate::disk::{DiskFile, DiskRef, OpenMode, is_no_space};
+use super::log_copy::{copy, overwrite_records};
+use super::log_replacement;
+use crate::disk::atomic_file::{replace_with, temporary_path};
+use crate::disk::{DiskRef, OpenMode, is_no_space};
 use crate::format::clean_marker::{self, CleanMarker};
 use crate::names;
-use crate::recovery::background_copy::BackgroundCopy;
 use crate::recovery::{History, LogHandoff, Recovered, Tail};
 use crate::txn_log::LogPrefix;
 use crate::txn_log::reader::LogFile;
@@ -20,7 +20,6 @@ pub(crate) fn repair<T>(
     disk: &DiskRef,
     logs: &Path,
     recovered: &mut Recovered<T>,
-    background_copy: Option<BackgroundCopy>,
     handoff: &LogHandoff,
 ) -> io::Result<Option<LogPrefix>> {
     let mut durable = None;
@@ -49,7 +48,7 @@ pub(crate) fn repair<T>(
         let prefix =
             LogPrefix { log: file.zxid, last: history.last, end: tail.end as u64, identity: None };
         if may_be_only_cached || !tail.is_clean() {
-            rewrite_log(disk, logs, file, &tail, background_copy, &mut history.notes)?;
+            rewrite_log(disk, logs, file, &tail, &mut history.notes)?;
             *file = LogFile::open(disk, logs, &file.name)?;
             let identity = file.file.id().map(|id| (id, tail.content.hash));
             durable = Some(LogPrefix { identity, ..prefix });
@@ -83,65 +82,58 @@ fn remove_empty_logs(
     disk.sync_directory(logs)
 }
 
-/// Rewrites the records that are not proven durable. With a proof, the later records are
-/// overwritten in place. Without one, the log is replaced by a copy of its valid records;
-/// `background_copy` is used if it has exactly these records.
+/// Makes the records that are not proven durable, and removes the torn tail. The log is replaced by
+/// a copy only if it must not or cannot be changed.
 fn rewrite_log(
     disk: &DiskRef,
     logs: &Path,
-    file: &LogFile,
+    file: &mut LogFile,
     tail: &Tail,
-    background_copy: Option<BackgroundCopy>,
     notes: &mut Vec<String>,
 ) -> io::Result<()> {
-    let name = &file.name;
+    let name = file.name.clone();
     // The torn tail is saved for the operator first, since no start after a crash would find it
-    // again once the log is replaced. The server does not need it, so a failure is ignored.
+    // again once the log is repaired. The server does not need it, so a failure is ignored.
     if tail.data_end > tail.end {
-        let _ = rewrite(disk, logs, names::TORN_TAIL, |to| copy(file, tail.end..tail.data_end, to));
+        let temporary = temporary_path(logs, names::TORN_TAIL);
+        let _ = replace_with(disk, logs, &temporary, names::TORN_TAIL, |to| {
+            copy(file, tail.end..tail.data_end, to)
+        });
     }
 
-    if let Some(proven_end) = tail.content.proven_end
-        && let Ok(to) = disk.open(&logs.join(name), OpenMode::ReadWrite)
-    {
-        let end =
-            if mutant!(TailPartlyRewritten) { proven_end.midpoint(tail.end) } else { tail.end };
-        return overwrite_records(file, proven_end..end, &*to)
-            .and_then(|()| to.set_size(tail.end as u64))
-            .and_then(|()| to.sync_data())
-            // The disk blocks may be bad. Without the proof, the next start copies the log to new
-            // blocks.
-            .inspect_err(|_| clean_marker::discard(disk, logs));
+    let is_protected = file.file.is_protected();
+    if !is_protected {
+        let Err(error) = repair_in_place(disk, logs, file, tail) else { return Ok(()) };
+        // The disk blocks may be bad, and a copy gets new ones.
+        notes.push(format!("Cannot repair {name} in place ({error}); replacing it with a copy"));
     }
 
-    // The copy is made durable under a temporary name, and then renamed over the log. A crash
-    // leaves the old file or the whole new one, and never two logs with the same records.
-    if let Some(background_copy) = background_copy
-        && background_copy.replace(name, tail.end)?
-    {
-        return Ok(());
+    match log_replacement::prepare(disk, logs, file, tail) {
+        // The server must start on a full disk. A backup that shares the file loses no record.
+        Err(error) if is_protected && is_no_space(&error) => {
+            notes.push(format!("Not enough disk space to copy {name}; repairing it in place"));
+            repair_in_place(disk, logs, file, tail)
+        }
+        copy => {
+            // This closes the log. On an SMB share, a rename cannot replace an open file.
+            *file = copy?;
+            log_replacement::install(disk, logs, &name)
+        }
     }
-    match rewrite(disk, logs, name, |to| copy_known_records(file, tail, to)) {
-        Err(error) if is_no_space(&error) => {}
-        outcome => return outcome,
-    }
-
-    // There is no space for a copy, so the file is repaired in place. Writing the records again
-    // makes their pages dirty for the fsync. They are the same bytes at the same offsets, so a
-    // crash in the middle corrupts none of them.
-    notes.push(format!("Not enough disk space to rewrite {name}; repairing it in place"));
-    let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
-    copy_known_records(file, tail, &*to)?;
-    to.set_size(tail.end as u64)?;
-    to.sync_data()
 }
 
-fn rewrite(
-    disk: &DiskRef,
-    directory: &Path,
-    name: &str,
-    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
-) -> io::Result<()> {
-    let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
-    replace_with(disk, directory, &temporary, name, fill)
+/// Overwrites the log from the end of the proof, or entirely if there is none.
+fn repair_in_place(disk: &DiskRef, logs: &Path, file: &LogFile, tail: &Tail) -> io::Result<()> {
+    let start = tail.content.proven_end.unwrap_or(0);
+    let end = match tail.content.proven_end {
+        Some(proven_end) if mutant!(TailPartlyRewritten) => proven_end.midpoint(tail.end),
+        _ => tail.end,
+    };
+
+    let to = disk.open(&logs.join(&file.name), OpenMode::ReadWrite)?;
+    overwrite_records(file, start..end, &*to)
+        .and_then(|()| to.set_size(tail.end as u64))
+        .and_then(|()| to.sync_data())
+        // The failed write may have damaged a block that also has proven records.
+        .inspect_err(|_| clean_marker::discard(disk, logs))
 }

@@ -22,6 +22,7 @@ use crate::format::checksum;
 use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
 use crate::recovery::epochs::mark_as_new_member;
+use crate::recovery::log_replacement;
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::{LogDirectory, LogState};
 use crate::txn_log::reader::LogFile;
@@ -117,6 +118,9 @@ pub fn replace_history(
     snapshot: &Path,
     zxid: Zxid,
 ) -> io::Result<()> {
+    // The copy of a log must be set aside with the old history, or the next start would install it.
+    log_replacement::finish(disk, &directories.logs())?;
+
     // An interrupted replacement is finished first, or its plan would be applied to our snapshot.
     // Whatever is still staged after that is left from an unfinished catch-up, and would be adopted
     // together with our snapshot.

@@ -7,8 +7,8 @@ use super::integrity::Inventory;
 use super::locks::DirectoryLocks;
 use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};
 use crate::names;
-use crate::recovery::background_copy::BackgroundCopy;
 use crate::recovery::epochs::EpochFiles;
+use crate::recovery::log_replacement;
 use crate::recovery::log_tail::repair;
 use crate::recovery::standing::StartupFindings;
 use crate::recovery::{
@@ -132,12 +132,10 @@ impl Store {
         let missing_log = check_mismatch(mismatch.as_ref(), is_initialized)?;
 
         let location = DataLocation { disk, snapshots: &snapshots, logs: &logs, is_simulated };
-        let is_reload = *handoff != LogHandoff::default();
-        let background_copy = if is_reload { None } else { BackgroundCopy::begin(disk, &logs) };
         let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
 
         let durable_end = DurableEnd::new(disk, &logs);
-        let repaired = repair(disk, &logs, &mut recovered, background_copy, handoff);
+        let repaired = repair(disk, &logs, &mut recovered, handoff);
         if let Some(prefix) = repaired.map_err(log_error)? {
             durable_end.advance(prefix);
         }
@@ -244,8 +242,11 @@ impl Store {
     }
 }
 
-/// Finishes an interrupted replacement of the history, and removes unfinished files.
+/// Finishes interrupted replacements of files and of the history, and removes unfinished files.
 fn clean_up_after_crash(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+    let logs = directories.logs();
+    log_replacement::finish(disk, &logs).map_err(|error| OpenError::Io(logs, error))?;
+
     // Staged files have temporary names. If they were removed first, a crash in the middle of an
     // adoption would lose the new history after part of the old one was set aside.
     finish_adopting(disk, directories)

@@ -75,8 +75,8 @@ impl LogFile {
         Self { begin: offset.map_or(self.begin, |offset| offset as usize), ..self }
     }
 
-    /// Attaches a proof if it names this file. With a proof, recovery repairs the log in place. So
-    /// it is not attached to a read-only or hard-linked file, which may be somebody's backup.
+    /// Attaches a proof if it names this file. It is not attached to a read-only or hard-linked
+    /// file, which may be somebody's backup, and which recovery copies entirely.
     pub(crate) fn with_proof(self, proof: Option<SyncProof>) -> Self {
         let proof = proof.filter(|proof| {
             proof.log == self.zxid

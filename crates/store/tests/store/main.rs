@@ -10,6 +10,7 @@ mod integrity;
 mod large_files;
 mod log;
 mod log_directory;
+mod log_repair;
 mod power_loss;
 mod read_volume;
 mod sync_proof;

@@ -183,7 +183,7 @@ fn closing_is_durable_after_a_roll_and_without_force_sync() {
 }
 
 #[test]
-fn a_copied_read_only_or_hard_linked_log_is_never_repaired_in_place() {
+fn only_a_read_only_or_hard_linked_log_is_replaced_by_a_copy() {
     let is_replaced_after = |change: fn(&Path) -> std::io::Result<()>| {
         let directory = tempfile::tempdir().unwrap();
         let directories = Directories::single(directory.path());
@@ -207,12 +207,10 @@ fn a_copied_read_only_or_hard_linked_log_is_never_repaired_in_place() {
         assert_eq!(open().last_zxid, Zxid(2));
         log.metadata().unwrap().ino() != inode
     };
-    let has_birth_times =
-        oxkeeper_kernel::files::birth_time(&tempfile::tempfile().unwrap()).is_some();
-    assert_eq!(is_replaced_after(|_| Ok(())), !has_birth_times);
+    assert!(!is_replaced_after(|_| Ok(())));
     assert!(is_replaced_after(|log| fs::hard_link(log, log.with_file_name("backup"))));
     assert!(is_replaced_after(|log| fs::set_permissions(log, fs::Permissions::from_mode(0o444))));
-    assert!(is_replaced_after(|log| {
+    assert!(!is_replaced_after(|log| {
         fs::copy(log, log.with_file_name("copy"))?;
         fs::rename(log.with_file_name("copy"), log)
     }));

@@ -1,0 +1,171 @@
+//! The repair of a last log without a proof: in place, or by a copy that survives a failed rename.
+
+use crate::common::{self, directories, log_each, open, payload, shared, start};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::OpenMode;
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::names::{self, Compression};
+use oxkeeper_store::store::adopt::replace_history;
+use oxkeeper_store::{Disk as _, TxnLog};
+use std::path::PathBuf;
+
+const LOG: &str = "log.1";
+const COPY: &str = "oxkeeper.copy.log.1";
+const LAST: Zxid = Zxid(100);
+
+fn path(name: &str) -> PathBuf {
+    directories().logs().join(name)
+}
+
+fn last(disk: &SimDisk) -> Zxid {
+    open(disk).unwrap().last_zxid
+}
+
+/// Returns the share of a server that was killed before it stored a proof.
+fn killed_on_share() -> SimDisk {
+    let disk = SimDisk::new();
+    disk.act_as_smb_share();
+    log_each(&mut start(&disk, true).1, 1..=LAST.0, 55);
+    disk.crash();
+    disk
+}
+
+/// Returns a share on which a failed rename has left only the copy of the log.
+fn with_only_the_copy() -> SimDisk {
+    let disk = killed_on_share();
+    let _reader = disk.open(&path(LOG), OpenMode::Read).unwrap();
+    disk.fail_write(0);
+    let error = open(&disk).err().expect("the rename fails").to_string();
+    assert!(error.contains(COPY) && !disk.exists(&path(LOG)).unwrap(), "{error}");
+    disk
+}
+
+fn write_as_zookeeper(disk: &SimDisk, zxid: Zxid) {
+    let mut log = TxnLog::new(&shared(disk), &directories().logs(), common::options(), None, 0);
+    log.append(&[payload(zxid.0, b"other")]).unwrap();
+    log.sync().unwrap();
+}
+
+#[test]
+fn a_log_that_another_program_has_open_is_repaired_in_place() {
+    let disk = killed_on_share();
+    let reader = disk.open(&path(LOG), OpenMode::Read).unwrap();
+
+    assert_eq!(last(&disk), LAST);
+    assert_eq!(disk.open(&path(LOG), OpenMode::Read).unwrap().id(), reader.id());
+}
+
+#[test]
+fn the_header_and_all_folios_are_durable_after_a_failed_first_fsync() {
+    for (bytes, earlier_syncs) in (0..16).map(|it| (if it == 0 { 50_000 } else { 55 }, it)) {
+        let disk = SimDisk::new();
+        let (_store, mut log) = start(&disk, true);
+        // The number of fsyncs selects the sectors that the failure loses.
+        for _ in 0..earlier_syncs {
+            disk.sync_directory(&directories().logs()).unwrap();
+        }
+        let batch: Vec<_> = (1..=LAST.0).map(|zxid| payload(zxid, &vec![7; bytes])).collect();
+        log.append(&batch).unwrap();
+        disk.fail_sync(0);
+        log.sync().unwrap_err();
+
+        disk.crash();
+        assert_eq!(last(&disk), LAST);
+        disk.lose_unsynced();
+        assert_eq!(last(&disk), LAST);
+    }
+}
+
+#[test]
+fn a_failed_overwrite_is_replaced_by_a_copy_and_only_a_failed_copy_stops_the_start() {
+    let disk = killed_on_share();
+    disk.fail_write(0);
+    disk.fail_write(1);
+    assert!(open(&disk).is_err());
+
+    disk.fail_write(0);
+    let opened = open(&disk).unwrap();
+    assert!(opened.notes.concat().contains("Cannot repair log.1 in place"));
+    assert_eq!(common::history(&opened).len(), LAST.0 as usize);
+    drop(opened);
+
+    disk.lose_unsynced();
+    assert_eq!(last(&disk), LAST);
+    assert!(!disk.exists(&path(COPY)).unwrap());
+}
+
+#[test]
+fn no_power_cut_or_failed_rename_during_the_copy_loses_a_transaction() {
+    let killed = killed_on_share();
+    let mut was_log_deleted = false;
+    for operation in 0..20 {
+        for seed in 0..8 {
+            let disk = killed.fork();
+            let _reader = disk.open(&path(LOG), OpenMode::Read).unwrap();
+            disk.fail_write(0);
+            disk.cut_power_before(operation);
+            assert!(open(&disk).is_err());
+            was_log_deleted |= !disk.exists(&path(LOG)).unwrap();
+
+            // The start that installs the copy is interrupted too.
+            disk.power_cut(seed);
+            disk.cut_power_before(seed);
+            drop(open(&disk));
+            disk.power_cut(seed);
+            assert_eq!(last(&disk), LAST, "operation {operation}, seed {seed}");
+            assert!(!disk.exists(&path(COPY)).unwrap());
+        }
+    }
+    assert!(was_log_deleted);
+}
+
+#[test]
+fn a_partial_copy_is_never_installed() {
+    let disk = killed_on_share();
+    disk.put(&path("oxkeeper.tmp.log.1"), &disk.read(&path(LOG)).unwrap()[..1016]);
+    disk.remove(&path(LOG)).unwrap();
+
+    assert_eq!(last(&disk), Zxid::ZERO);
+}
+
+#[test]
+fn the_copy_is_installed_before_an_empty_log() {
+    let disk = with_only_the_copy();
+    disk.put(&path(&names::log_name(LAST.next())), b"");
+
+    assert_eq!(last(&disk), LAST);
+}
+
+#[test]
+fn the_copy_is_kept_and_reported_if_zookeeper_has_continued_without_it() {
+    for zxid in [Zxid(1), Zxid::new(1, 1)] {
+        let disk = with_only_the_copy();
+        write_as_zookeeper(&disk, zxid);
+
+        let error = open(&disk).err().expect("a refusal").to_string();
+        assert!(error.contains("Move the copy"), "{error}");
+        disk.remove(&path(COPY)).unwrap();
+        assert_eq!(last(&disk), zxid);
+    }
+}
+
+#[test]
+fn the_copy_is_removed_if_zookeeper_has_continued_its_log() {
+    let disk = killed_on_share();
+    disk.put(&path(COPY), &disk.read(&path(LOG)).unwrap());
+    write_as_zookeeper(&disk, LAST.next());
+
+    assert_eq!(last(&disk), LAST.next());
+    assert!(!disk.exists(&path(COPY)).unwrap());
+}
+
+#[test]
+fn the_copy_does_not_undo_a_restore() {
+    let backup = SimDisk::new();
+    common::write_snapshot(&mut start(&backup, true).0, Zxid(7), Compression::None, 40).unwrap();
+    let disk = with_only_the_copy();
+    disk.put(&path("restored"), &backup.read(&path("snapshot.7")).unwrap());
+
+    replace_history(&shared(&disk), &directories(), &path("restored"), Zxid(7)).unwrap();
+    assert_eq!(last(&disk), Zxid(7));
+}
