@@ -283,13 +283,14 @@ fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
             file.set_permissions(old.permissions())?;
         }
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
+        file.sync_all()
     };
-    write().map_err(|error| {
+    if let Err(error) = write() {
         let _ = fs::remove_file(&temporary);
-        Failure::of_file(path, &error)
-    })
+        return Err(Failure::of_file(path, &error));
+    }
+    oxkeeper_kernel::files::replace(&temporary, path)
+        .map_err(|error| Failure::of_file(path, &error))
 }
 
 fn format_date(epoch_seconds: i64) -> String {

@@ -28,7 +28,8 @@ use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};
 use oxkeeper_kernel::listeners;
 use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_server::preflight as start;
-use oxkeeper_store::Directories;
+use oxkeeper_store::recovery::check_state_files;
+use oxkeeper_store::{Directories, RealDisk};
 use report::code_of;
 use running::RunningServer;
 use std::path::Path;
@@ -183,6 +184,9 @@ fn check_startup(
     }
     if let Some(data_dirs) = usable {
         let trusts_logs = config.is_none_or(|config| config.storage.trust_empty_snapshot);
+        if let Err(error) = check_state_files(&RealDisk::shared(), &data_dirs.snapshots()) {
+            report.fail(EXIT_UNEXPECTED_ERROR, &error.to_string());
+        }
         data_files::check_first_snapshot(report, data_dirs, trusts_logs);
         let is_running = running.is_some() || data_files::is_in_use(data_dirs);
         let base = data_files::check_files(report, data_dirs, is_running)?;

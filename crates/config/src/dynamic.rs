@@ -364,8 +364,17 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(&temporary, path)?;
+    oxkeeper_kernel::files::replace(&temporary, path)?;
     File::open(directory_of(path))?.sync_all()
+}
+
+/// Returns the advice for an unreadable file, if a failed rename has left only its new version.
+pub(crate) fn lost_file_advice(path: &Path) -> String {
+    let temporary = sibling_path(path, TEMPORARY_SUFFIX);
+    if path.exists() || !temporary.exists() {
+        return String::new();
+    }
+    format!(". If it was not removed on purpose, restore it from {}", temporary.display())
 }
 
 /// Reads the copy in the data directory, if there is one.

@@ -115,6 +115,7 @@ impl Backup {
         let lock = lock.ok_or_else(in_use)?;
 
         earlier::finish(&backup)?;
+        oxkeeper_store::snapshot::publication::clean_up(&disk, &target).map_err(create_error)?;
         for entry in disk.list(&target).map_err(create_error)? {
             let path = target.join(&entry.name);
             if entry.name.starts_with(names::TEMPORARY_PREFIX) {

@@ -11,11 +11,31 @@ pub use calls::{
     reports_errors_per_handle, write_back,
 };
 
-#[cfg(doc)]
-use std::fs::File;
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 
 /// A pipe that polls as writable accepts this many bytes without blocking, and in one piece.
 pub const ATOMIC_PIPE_BYTES: usize = libc::PIPE_BUF;
+
+/// Renames the complete file `temporary` to `path`. On an SMB share, a rename onto an open file
+/// deletes that file and then fails, so the caller must not remove `temporary` afterwards.
+///
+/// # Errors
+/// The rename fails. If `path` is gone, the error names `temporary`. Otherwise that is removed.
+pub fn replace(temporary: &Path, path: &Path) -> io::Result<()> {
+    // If the first attempt has deleted the file, its name may be free now.
+    let rename = || fs::rename(temporary, path);
+    let Err(error) = rename().or_else(|_| rename()) else { return Ok(()) };
+
+    // Open the file, because its attributes may still be cached after it was deleted.
+    if File::open(path).is_ok() {
+        let _ = fs::remove_file(temporary);
+        return Err(error);
+    }
+    let remedy = format!("rename {} to {}", temporary.display(), path.display());
+    Err(io::Error::new(error.kind(), format!("{error}; to keep the new content, {remedy}")))
+}
 
 /// Returns the size of the largest folio, the unit of the Linux page cache. [`evict`] drops only
 /// whole folios.
@@ -253,8 +273,22 @@ mod calls {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs::File;
     use std::os::unix::fs::FileExt as _;
+
+    #[test]
+    fn a_failed_replacement_is_kept_only_if_the_file_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let temporary = directory.path().join("new");
+        fs::write(&temporary, "new").unwrap();
+
+        let error = replace(&temporary, &directory.path().join("gone/file")).unwrap_err();
+        assert!(temporary.exists() && error.to_string().contains("/new to "), "{error}");
+
+        let occupied = directory.path().join("directory");
+        fs::create_dir(&occupied).unwrap();
+        replace(&temporary, &occupied).unwrap_err();
+        assert!(!temporary.exists());
+    }
 
     #[test]
     fn the_largest_folio_grows_with_the_page_size() {

@@ -271,6 +271,26 @@ pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
+/// Returns whether the server of a network file system cannot be reached. The file itself may then
+/// be intact. EIO does not count, although NFS can return it for a timeout.
+pub(crate) fn is_unreachable(error: &io::Error) -> bool {
+    const UNREACHABLE: [Errno; 12] = [
+        Errno::AGAIN,
+        Errno::CONNABORTED,
+        Errno::CONNREFUSED,
+        Errno::CONNRESET,
+        Errno::HOSTDOWN,
+        Errno::HOSTUNREACH,
+        Errno::NETDOWN,
+        Errno::NETRESET,
+        Errno::NETUNREACH,
+        Errno::NOTCONN,
+        Errno::SHUTDOWN,
+        Errno::TIMEDOUT,
+    ];
+    Errno::from_io_error(error).is_some_and(|errno| UNREACHABLE.contains(&errno))
+}
+
 /// Returns whether creating a file can succeed later, when an operator has removed the cause.
 pub fn is_temporary(error: &io::Error) -> bool {
     is_no_space(error) || is_permission_denied(error) || is_out_of_resources(error)

@@ -107,6 +107,13 @@ pub fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
     format!("snapshot.{zxid:x}{}", compression.extension())
 }
 
+/// Adds a suffix to the name of a snapshot. The compression stays last, where Java looks for it.
+pub(crate) fn with_suffix(snapshot: &str, suffix: &str) -> String {
+    let compression = Compression::from_file_name(snapshot).extension();
+    let plain = snapshot.strip_suffix(compression).unwrap_or(snapshot);
+    format!("{plain}{suffix}{compression}")
+}
+
 /// Returns the name of a snapshot that is staged to replace the history.
 pub(crate) fn staged_snapshot_name(zxid: Zxid) -> String {
     format!("{STAGED_PREFIX}{}", snapshot_name(zxid, Compression::None))

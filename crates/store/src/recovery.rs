@@ -25,6 +25,7 @@ mod log_copy;
 pub(crate) mod log_replacement;
 mod log_summary;
 pub(crate) mod log_tail;
+mod lost_state_files;
 mod replay;
 pub mod standing;
 
@@ -36,6 +37,7 @@ pub use history::{History, LogSegment, Tail, validate_logs};
 #[cfg(feature = "sim")]
 pub use in_memory::recover;
 pub use log_summary::LogSummary;
+pub use lost_state_files::check_state_files;
 pub use replay::{Records, Replay};
 
 use crate::disk::{DiskRef, OpenMode};

@@ -1,6 +1,7 @@
 //! Reads and writes snapshot files. [`crate::format::snapshot`] describes their bytes.
 
 mod encoder;
+pub mod publication;
 mod reader;
 mod snappy;
 mod writer;

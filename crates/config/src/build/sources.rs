@@ -355,7 +355,10 @@ fn read_properties(
     let refuse = |message: String| Failure { exit_code: EXIT_INVALID_INVOCATION, message };
     let bytes = content
         .map_or_else(|| std::fs::read(path), |content| Ok(content.to_vec()))
-        .map_err(|error| refuse(format!("{} cannot be read: {error}", path.display())))?;
+        .map_err(|error| {
+            let advice = crate::dynamic::lost_file_advice(path);
+            refuse(format!("{} cannot be read: {error}{advice}", path.display()))
+        })?;
 
     if properties::is_utf16(&bytes) {
         return Err(refuse(format!(

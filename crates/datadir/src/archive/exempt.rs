@@ -8,9 +8,10 @@
 
 use super::Entry;
 use crate::Failure;
-use oxkeeper_store::{RealDisk, names, snapshot};
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use oxkeeper_store::disk::atomic_file::{replacement_path, write_atomically};
+use oxkeeper_store::{RealDisk, snapshot};
+use std::fs;
+use std::io;
 use std::path::Path;
 
 const FILE: &str = "oxkeeper.exempt";
@@ -24,12 +25,15 @@ impl Exempt {
     /// # Errors
     /// It exists and cannot be read.
     pub fn read(directory: &Path) -> Result<Self, Failure> {
-        let path = directory.join(FILE);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Self(Some(text))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self(None)),
-            Err(error) => Err(Failure::of_file(&path, &error)),
+        // If a failed rename has deleted the list, its replacement has all the names.
+        for path in [directory.join(FILE), replacement_path(directory, FILE)] {
+            match fs::read_to_string(&path) {
+                Ok(text) => return Ok(Self(Some(text))),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(Failure::of_file(&path, &error)),
+            }
         }
+        Ok(Self(None))
     }
 
     /// Returns whether a snapshot is exempt.
@@ -79,7 +83,7 @@ impl Exempt {
         if !has_list || !added.is_empty() {
             let text: String =
                 known.iter().chain(&added).map(|entry| entry.name() + "\n").collect();
-            write(directory, &text)
+            write_atomically(&RealDisk::shared(), directory, FILE, text.as_bytes())
                 .map_err(|error| Failure::of_file(&directory.join(FILE), &error))?;
         }
         Ok(added)
@@ -88,13 +92,4 @@ impl Exempt {
 
 fn digest_of(path: &Path) -> Option<u64> {
     Some(snapshot::verify(&RealDisk::shared(), path).ok()?.digest?.digest)
-}
-
-fn write(directory: &Path, text: &str) -> io::Result<()> {
-    let temporary = directory.join(format!("{}exempt", names::TEMPORARY_PREFIX));
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, directory.join(FILE))?;
-    RealDisk::shared().sync_directory(directory)
 }

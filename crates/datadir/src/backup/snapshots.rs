@@ -116,9 +116,8 @@ impl Backup {
                 return Ok(false);
             }
 
-            let write_error = |error| self.failed(name, &error);
-            self.disk.rename(&temporary, &target).map_err(write_error)?;
-            self.disk.sync_directory(&self.target).map_err(write_error)?;
+            snapshot::publication::publish(&self.disk, &self.target, &temporary, name)
+                .map_err(|error| self.failed(name, &error))?;
             pass.snapshots.push(name.to_owned());
         }
 

@@ -1,4 +1,8 @@
 //! Replaces a file so that a crash leaves either the old content or the whole new one.
+//!
+//! On an SMB share, a rename onto an open file deletes that file and then fails. To make that
+//! visible, the temporary file has another name if there is a file to replace
+//! ([`replacement_path`]).
 
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
 use crate::names;
@@ -14,10 +18,25 @@ pub fn write_atomically(
     name: &str,
     bytes: &[u8],
 ) -> io::Result<()> {
-    replace(disk, directory, &temporary_path(directory, name), name, bytes)
+    replace(disk, directory, &next_version_path(disk, directory, name)?, name, bytes)
 }
 
-/// Returns the temporary file through which [`write_atomically`] replaces `name`.
+/// Returns the temporary file through which [`write_atomically`] creates or replaces `name`.
+pub(crate) fn next_version_path(
+    disk: &DiskRef,
+    directory: &Path,
+    name: &str,
+) -> io::Result<PathBuf> {
+    let exists = disk.exists(&directory.join(name))?;
+    Ok(if exists { replacement_path(directory, name) } else { temporary_path(directory, name) })
+}
+
+/// Returns the temporary file that replaces an existing `name`. If it exists without `name`, a
+/// failed rename has deleted that.
+pub fn replacement_path(directory: &Path, name: &str) -> PathBuf {
+    temporary_path(directory, &format!("replacing.{name}"))
+}
+
 pub(crate) fn temporary_path(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("{}{name}", names::TEMPORARY_PREFIX))
 }

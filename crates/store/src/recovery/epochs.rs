@@ -15,7 +15,7 @@
 mod election;
 
 use self::election::{ElectionState, History};
-use crate::disk::atomic_file::{replace, write_atomically};
+use crate::disk::atomic_file::write_atomically;
 use crate::disk::{DiskRef, is_no_space};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::{self, ACCEPTED_EPOCH as ACCEPTED, CURRENT_EPOCH as CURRENT};
@@ -30,7 +30,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-const ACCEPTED_TEMPORARY: &str = "acceptedEpoch.tmp";
 /// Announces an epoch whose transactions are being logged while `currentEpoch` is still lower.
 const CURRENT_TEMPORARY: &str = "currentEpoch.tmp";
 
@@ -517,8 +516,7 @@ impl EpochFiles {
     }
 
     fn write_accepted(&self, epoch: i64) -> io::Result<()> {
-        let temporary = self.directory.join(ACCEPTED_TEMPORARY);
-        replace(&self.disk, &self.directory, &temporary, ACCEPTED, epoch.to_string().as_bytes())
+        write_atomically(&self.disk, &self.directory, ACCEPTED, epoch.to_string().as_bytes())
     }
 
     fn write_current(&self, epoch: i64) -> io::Result<()> {

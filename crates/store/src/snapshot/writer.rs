@@ -1,6 +1,6 @@
 //! Writes snapshot files, which get their name only when they are durable.
 
-use super::{SnapshotEncoder, SnapshotEnd, SnapshotFile, corrupt, read_back};
+use super::{SnapshotEncoder, SnapshotEnd, SnapshotFile, corrupt, publication, read_back};
 use crate::disk::write_back::{Pace, WriteBack};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
@@ -130,9 +130,8 @@ impl SnapshotWriter {
     fn publish(mut self, size_bytes: u64) -> io::Result<SnapshotFile> {
         // Make the name durable before the caller builds on it. A power cut must not undo the
         // rename after the first log was begun (`snapshot-before-log`) or older files were purged.
-        self.disk.rename(&self.temporary, &self.directory.join(&self.name))?;
+        publication::publish(&self.disk, &self.directory, &self.temporary, &self.name)?;
         self.is_published = true;
-        self.disk.sync_directory(&self.directory)?;
         Ok(SnapshotFile { zxid: self.zxid, name: self.name.clone(), size_bytes })
     }
 }
@@ -165,7 +164,9 @@ impl Drop for SnapshotWriter {
         if !self.is_published {
             // A dropped GzEncoder writes its trailer, which does no harm to a file that is removed.
             self.encoder = None;
-            if let Err(error) = self.disk.remove(&self.temporary) {
+            if let Err(error) = self.disk.remove(&self.temporary)
+                && error.kind() != io::ErrorKind::NotFound
+            {
                 log::warn!(
                     "Cannot remove the incomplete snapshot {}: {error}",
                     self.temporary.display()

@@ -20,7 +20,7 @@ use crate::disk::DiskRef;
 use crate::disk::atomic_file::write_atomically;
 use crate::format::checksum;
 use crate::format::log::scan_bytes;
-use crate::names::{self, Compression};
+use crate::names;
 use crate::recovery::epochs::mark_as_new_member;
 use crate::recovery::log_replacement;
 use crate::store::{Directories, Store};
@@ -415,9 +415,7 @@ fn rename_into_place(
 
     // 2. Make the new snapshot visible while the old ones still are. A crash in the other order
     // would leave no snapshot, and Java would refuse to start or start empty.
-    let compression = Compression::from_file_name(&final_name).extension();
-    let plain = final_name.strip_suffix(compression).unwrap_or(&final_name);
-    let adopted = snapshots.join(format!("{plain}{ADOPTED}{compression}"));
+    let adopted = snapshots.join(names::with_suffix(&final_name, ADOPTED));
     if snapshot.path() != adopted {
         disk.rename(&snapshot.path(), &adopted)?;
         disk.sync_directory(&snapshots)?;

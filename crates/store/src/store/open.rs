@@ -14,7 +14,7 @@ use crate::recovery::standing::StartupFindings;
 use crate::recovery::{
     self, DataLocation, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered, Replay,
 };
-use crate::snapshot::{SnapshotEnd, SnapshotReader};
+use crate::snapshot::{SnapshotEnd, SnapshotReader, publication};
 use crate::txn_log::DurableEnd;
 use crate::txn_log::directory::{LogDirectory, Mismatch};
 use crate::txn_log::index::IndexEntry;
@@ -117,6 +117,8 @@ impl Store {
         let held = Arc::new(DataDirectories::hold(disk, directories).map_err(snapshot_error)?);
         let disk = &(held.clone() as DiskRef);
         let locks = DirectoryLocks::acquire(disk, directories)?;
+        // This reads temporary files, which the cleanup below removes.
+        recovery::check_state_files(disk, &snapshots)?;
         // It is not yet known whether the server is a member, so remember only the state files that
         // every server needs.
         held.remember_state_files(false);
@@ -244,15 +246,17 @@ impl Store {
 
 /// Finishes interrupted replacements of files and of the history, and removes unfinished files.
 fn clean_up_after_crash(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+    let snapshots = directories.snapshots();
     let logs = directories.logs();
-    log_replacement::finish(disk, &logs).map_err(|error| OpenError::Io(logs, error))?;
+    let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
+    log_replacement::finish(disk, &logs).map_err(|error| OpenError::Io(logs.clone(), error))?;
 
     // Staged files have temporary names. If they were removed first, a crash in the middle of an
     // adoption would lose the new history after part of the old one was set aside.
-    finish_adopting(disk, directories)
-        .map_err(|error| OpenError::Io(directories.snapshots(), error))?;
+    finish_adopting(disk, directories).map_err(snapshot_error)?;
+    publication::clean_up(disk, &snapshots).map_err(snapshot_error)?;
 
-    for directory in [directories.snapshots(), directories.logs()] {
+    for directory in [snapshots, logs] {
         remove_temporaries(disk, &directory).map_err(|error| OpenError::Io(directory, error))?;
     }
     Ok(())

@@ -5,6 +5,7 @@ mod common;
 mod corruption;
 mod directory;
 mod election;
+mod failed_renames;
 mod failing_disk;
 mod integrity;
 mod large_files;

@@ -55,9 +55,8 @@ impl Target {
         }
 
         self.file.sync_all()?;
-        if let Some(temporary) = &self.temporary {
-            fs::rename(temporary, &self.path)?;
-            self.temporary = None;
+        if let Some(temporary) = self.temporary.take() {
+            oxkeeper_kernel::files::replace(&temporary, &self.path)?;
         }
         sync_parent(&self.path)
     }

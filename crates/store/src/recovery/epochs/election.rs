@@ -9,8 +9,10 @@
 //! A power cut before step 3 ends may keep either of the last two renames, both or none. Each
 //! outcome looks as if ZooKeeper had accepted the epoch here, and every release starts on that.
 
-use super::{ACCEPTED, ACCEPTED_TEMPORARY, CURRENT, CURRENT_TEMPORARY, EpochError, EpochFiles};
-use crate::disk::atomic_file::{temporary_path, write_atomically, write_durably_together};
+use super::{ACCEPTED, CURRENT, CURRENT_TEMPORARY, EpochError, EpochFiles};
+use crate::disk::atomic_file::{
+    next_version_path, temporary_path, write_atomically, write_durably_together,
+};
 use crate::disk::{OpenMode, is_no_space, read_full};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::EPOCH_RECORD;
@@ -64,8 +66,8 @@ impl EpochFiles {
         // `next`, and prepared for `currentEpoch`. Neither has an effect before `set_current`.
         let record = EpochRecord { accepted: epoch, next: epoch, ..before }.to_text();
         let number = epoch.to_string();
-        let accepted_file = self.directory.join(ACCEPTED_TEMPORARY);
-        let record_file = temporary_path(&self.directory, EPOCH_RECORD);
+        let accepted_file = next_version_path(&self.disk, &self.directory, ACCEPTED)?;
+        let record_file = next_version_path(&self.disk, &self.directory, EPOCH_RECORD)?;
         let current_file = temporary_path(&self.directory, CURRENT);
         state.prepared = None;
         match write_durably_together(

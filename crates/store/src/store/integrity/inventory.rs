@@ -13,6 +13,7 @@ use crate::disk::kept_file::{Fingerprint, KeptFile};
 use crate::disk::state_files::Content;
 use crate::disk::{DataDirectories, Disk as _, DiskRef, OpenMode};
 use crate::names;
+use crate::snapshot::publication;
 use crate::store::Store;
 use crate::txn_log::index::LogIndex;
 use crate::txn_log::known::KnownLog;
@@ -35,7 +36,11 @@ pub(super) struct BaseSnapshot {
 
 impl BaseSnapshot {
     pub(super) fn is_intact(&self, disk: &DiskRef) -> io::Result<bool> {
-        let found = Fingerprint::of_snapshot(disk, &self.path)?;
+        // A second snapshot at this zxid may be taking the name right now. The file is then at its
+        // old path, or else the new one has arrived by the third attempt.
+        let found = Fingerprint::of_snapshot(disk, &self.path)
+            .or_else(|_| Fingerprint::of_snapshot(disk, &publication::old_path(&self.path)))
+            .or_else(|_| Fingerprint::of_snapshot(disk, &self.path))?;
         Ok(self.fingerprint.is_none_or(|known| known == found))
     }
 }

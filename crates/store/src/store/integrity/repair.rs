@@ -184,7 +184,7 @@ impl Store {
             // Neither a purge nor a learner may rely on it.
             self.verified_snapshots.retain(|(name, _), _| !path.ends_with(name));
             self.own_snapshots.retain(|(name, _)| !path.ends_with(name));
-            // The new snapshot could get the same name, and would overwrite the corrupt file.
+            // The new snapshot could get the same name, and would replace the corrupt file.
             if zxid == applied {
                 set_aside_corrupt(&self.disk, path)?;
             }
