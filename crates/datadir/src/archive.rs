@@ -87,7 +87,10 @@ impl Archive {
         disk.create_directories(directory).map_err(to_failure)?;
         let lock = disk.lock(&directory.join(names::LOCK)).map_err(to_failure)?;
         let lock = lock.ok_or_else(|| {
-            Failure::unexpected(format!("{display_path} is in use by another backup or a server"))
+            Failure::unexpected(format!(
+                "{display_path} is in use by another backup or a server: {} is locked",
+                names::LOCK
+            ))
         })?;
 
         Ok(Self { disk, directory: directory.to_owned(), lock })

@@ -103,16 +103,17 @@ impl Backup {
 
         // ZooKeeper takes no lock. If source and target were swapped, its open log would be moved
         // aside as an abandoned history.
-        let in_use = || {
+        let in_use = |evidence: &str| {
             Failure::unexpected(format!(
-                "{} is in use by another backup or server. Check that --to names the backup, \
-                 not a server's directory",
+                "{} is in use by another backup or server: {evidence}. Check that --to names the \
+                 backup, not a server's directory",
                 target.display()
             ))
         };
-        check_no_log_writer(&Directories::single(&backup)).map_err(|_| in_use())?;
+        check_no_log_writer(&Directories::single(&backup))
+            .map_err(|_| in_use("a log is open for writing"))?;
         let lock = copies.lock(&target.join(names::LOCK)).map_err(create_error)?;
-        let lock = lock.ok_or_else(in_use)?;
+        let lock = lock.ok_or_else(|| in_use("oxkeeper.lock is locked"))?;
 
         earlier::finish(&backup)?;
         oxkeeper_store::snapshot::publication::clean_up(&disk, &target).map_err(create_error)?;

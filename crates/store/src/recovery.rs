@@ -79,7 +79,13 @@ impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(reason) | Self::Misplaced(reason) => f.write_str(reason),
-            Self::InUse(path) => write!(f, "{} is in use by another server", path.display()),
+            Self::InUse(path) => write!(
+                f,
+                "{} is in use by another server: {} is locked. Stop that server first. If its \
+                 machine has failed, see the runbook startup-failure.md",
+                path.display(),
+                names::LOCK
+            ),
             Self::LogInUse(log) => write!(
                 f,
                 "{} is in use by another server: {} is open for writing. Stop that ZooKeeper or \

@@ -16,6 +16,7 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Once};
+use std::time::SystemTime;
 use std::{fs, io};
 
 /// The machine's disk.
@@ -203,6 +204,8 @@ impl<T: Root> Disk for T {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Lock::new(file))),
             Err(Errno::WOULDBLOCK) => Ok(None),
+            // SMB reports a held lock with EACCES. SELinux reports a forbidden one in the same way.
+            Err(Errno::ACCESS) if !is_locking_forbidden(self, path) => Ok(None),
             // NFS refuses an exclusive lock on a read-only descriptor with EBADF. It allows a
             // shared lock, so try that: it is refused if a running server holds the exclusive one.
             Err(Errno::BADF) if try_shared() == Err(Errno::WOULDBLOCK) => Ok(None),
@@ -210,6 +213,21 @@ impl<T: Root> Disk for T {
             Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
         }
     }
+}
+
+/// Returns whether even a new file beside `lock` cannot be locked. If none can be created, the
+/// answer is unknown and therefore false.
+fn is_locking_forbidden(root: &impl Root, lock: &Path) -> bool {
+    // Servers in different containers may have the same process id.
+    let now_ns = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    let path = lock.with_extension(format!("probe-{}-{now_ns}", std::process::id()));
+    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+    let Ok(file) = root.open_file(&path, flags) else { return false };
+
+    let outcome = flock(&file, FlockOperation::NonBlockingLockExclusive);
+    drop(file);
+    let _ = unlinkat(root.descriptor(), &path, AtFlags::empty());
+    outcome == Err(Errno::ACCESS)
 }
 
 /// Opens or creates a lock file. A server that once ran as root leaves a lock file that the service
