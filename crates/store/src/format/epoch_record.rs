@@ -113,6 +113,12 @@ impl EpochRecord {
         self.is_new && self.epoch_starts.is_freshly_restored()
     }
 
+    /// Returns whether ZooKeeper has written `accepted`, the content of `acceptedEpoch`, after this
+    /// record. A number up to `next` may be from our own interrupted promise.
+    pub(crate) fn has_zookeeper_run(&self, accepted: Option<i64>) -> bool {
+        accepted > Some(self.accepted.max(self.next))
+    }
+
     /// Returns the text of the file.
     pub fn to_text(&self) -> String {
         let mut text = HEADER_LINE.to_owned();

@@ -118,9 +118,8 @@ fn compare_with_logs(
         found.mark_at_last_committed = mark_at(committed.zxid);
     }
 
-    if accepted == Some(record.accepted) || accepted == Some(record.next.max(record.accepted)) {
-        // Nobody else has promised an epoch here since, so the record describes these logs. `next`
-        // is higher if a member with a hole has crashed in `set_accepted`.
+    if accepted >= Some(record.accepted) && !record.has_zookeeper_run(accepted) {
+        // Nobody else has promised an epoch here since, so the record describes these logs.
         found.missing = find_hole(logged, record);
     } else if found.mark_at_last_committed == Mark::UNKNOWN
         && record.last_committed.is_some_and(|committed| logged.spans(committed.zxid))

@@ -167,8 +167,8 @@ fn explained_epoch(files: EpochNumbers, record: Option<&EpochRecord>) -> i64 {
 
     let is_set_by_oxkeeper = current == record.current || current == record.next;
     // Java has followed a later leader since. It has then promised that leader's epoch, too.
-    let accepted = files.accepted.unwrap_or(0);
-    let is_set_by_zookeeper = accepted > record.accepted && current <= accepted;
+    let is_set_by_zookeeper =
+        record.has_zookeeper_run(files.accepted) && files.current <= files.accepted;
     if is_set_by_oxkeeper || is_set_by_zookeeper { current } else { record.current }
 }
 

@@ -308,7 +308,7 @@ impl LogDirectory {
         // not update the record, and its leader may have truncated the recorded log. So any
         // existing logs are accepted.
         let accepted = read(names::ACCEPTED_EPOCH).and_then(|bytes| parse_epoch(&bytes));
-        if !logs.is_empty() && epochs.is_some_and(|epochs| accepted > Some(epochs.accepted)) {
+        if !logs.is_empty() && epochs.is_some_and(|epochs| epochs.has_zookeeper_run(accepted)) {
             return Ok(None);
         }
 

@@ -318,6 +318,20 @@ fn a_java_leader_may_truncate_the_recorded_log() {
 }
 
 #[test]
+fn an_interrupted_promise_does_not_hide_a_lost_log() {
+    let disk = member();
+    move_files(&disk, LOGS, "log.b", "/away");
+    let promise = |disk: &SimDisk| {
+        let store = open(disk, &default_directories())?;
+        standing(&store)?;
+        Ok(store.epochs().set_accepted(2, false)?)
+    };
+    at_each_crash(&disk, promise, |disk, _| {
+        assert_eq!(standing(&open(disk, &default_directories()).unwrap()).unwrap(), Standing::Gap);
+    });
+}
+
+#[test]
 fn a_crash_never_causes_a_false_report_of_missing_logs() {
     let run_server = |disk: &SimDisk| {
         let mut store = open(disk, &default_directories())?;
