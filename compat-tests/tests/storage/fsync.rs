@@ -411,6 +411,24 @@ fn the_server_runs_without_optional_system_calls() {
     }
 }
 
+/// SMB reports a held lock with EACCES, and SELinux a forbidden one.
+#[test]
+fn eacces_means_a_held_lock_unless_no_file_can_be_locked() {
+    let directory = TemporaryDirectory::new();
+    let every_file = ["-e", "trace=flock", "-e", "inject=flock:error=EACCES"];
+    let mut forbidden = TracedServer::start(&directory.path, &every_file);
+    forbidden.wait_until_serving();
+    assert!(forbidden.log().contains("Cannot lock "), "{}", forbidden.log());
+    let lock = forbidden.server.data_directory().join("version-2/oxkeeper.lock");
+    forbidden.finish();
+
+    let only_the_lock = [&every_file[..], &["-P", lock.to_str().expect("UTF-8")]].concat();
+    let mut held = TracedServer::start(&directory.path, &only_the_lock);
+    let status = wait_for("the refusal", || held.strace.try_wait().expect("waitable"));
+    assert_eq!(status.code(), Some(3), "{}", held.log());
+    assert!(held.log().contains("oxkeeper.lock is locked"), "{}", held.log());
+}
+
 /// Returns whether the log's thread repeats a failed sync.
 fn syncs_again(trace: &str) -> bool {
     let thread = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();

@@ -40,7 +40,7 @@ pub use log_summary::LogSummary;
 pub use lost_state_files::check_state_files;
 pub use replay::{Records, Replay};
 
-use crate::disk::{DiskRef, OpenMode};
+use crate::disk::{DiskRef, OpenMode, is_unreachable};
 use crate::format::clean_marker::{self, SyncProof};
 use crate::names;
 use crate::snapshot::{
@@ -206,9 +206,11 @@ fn load_newest<T, E: fmt::Display>(
 
         // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
         // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
-        // so startup fails instead of trying an older snapshot.
-        if let Ok(file) = location.disk.open(&path, OpenMode::Read) {
-            file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
+        // so startup fails instead of trying an older snapshot. The same holds for an outage.
+        match location.disk.open(&path, OpenMode::Read) {
+            Ok(file) => file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?,
+            Err(error) if is_unreachable(&error) => return Err(OpenError::Io(path, error)),
+            Err(_) => {}
         }
 
         let attempt = if foreign.contains(&name) {

@@ -37,8 +37,12 @@ fn corrupt(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-fn truncated() -> io::Error {
-    corrupt("the snapshot is truncated")
+/// Reports an early end of the file as corruption. Other errors say nothing about the file.
+fn end_as_truncation(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => corrupt("the snapshot is truncated"),
+        _ => error,
+    }
 }
 
 /// Returns the compression of a snapshot by its first bytes, for files whose name does not tell.

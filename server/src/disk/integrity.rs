@@ -9,7 +9,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_ledger::write_tree_snapshot;
-use oxkeeper_monitor::health::{DirectoryProblem, FileCorruption, Repair};
+use oxkeeper_monitor::health::{DirectoryProblem, DiskWrite, FileCorruption, Repair};
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::DirectoryWarning;
 use oxkeeper_store::store::integrity::{Corruption, verify};
@@ -99,10 +99,22 @@ impl IntegrityChecker {
         }
     }
 
-    /// Reports a moved or inaccessible directory in health, and each change in the log.
+    /// Reports a moved, inaccessible or unreachable directory in health and in the log.
     fn report_directories(&self) {
         let health = &self.dispatcher.services.health;
         let warning = self.store().warning();
+
+        // An outage is a disk error. It says nothing about the directory, so a problem that was
+        // found earlier stays.
+        if let Some(outage @ DirectoryWarning::Unreachable(..)) = &warning {
+            if !health.disk_writes.is_failing(DiskWrite::Access) {
+                warn!("Data directory check: {outage}");
+            }
+            let error = io::Error::other(outage.to_string());
+            return health.disk_writes.record::<()>(DiskWrite::Access, &Err(error));
+        }
+        health.disk_writes.record(DiskWrite::Access, &Ok(()));
+
         let problem = warning.map(|warning| DirectoryProblem {
             message: warning.to_string(),
             remedy: match warning {
@@ -110,7 +122,7 @@ impl IntegrityChecker {
                     "the server keeps writing there. To keep that data, make dataDir and \
                      dataLogDir lead to it again before the next start"
                 }
-                DirectoryWarning::Inaccessible(..) => {
+                DirectoryWarning::Inaccessible(..) | DirectoryWarning::Unreachable(..) => {
                     "correct the owner and permissions; until then, the server can only append to \
                      a log that is already open"
                 }

@@ -1,6 +1,7 @@
-//! Writes to `dataDir` fail while the transaction log, on another disk, works.
+//! Writes to `dataDir` fail while the transaction log, on another disk, works; or a share is down.
 
 use super::*;
+use oxkeeper_compat_tests::reload::try_reload;
 
 fn start_with_data_disk(
     directory: &TemporaryDirectory,
@@ -47,4 +48,19 @@ fn unwritable_data_directory_is_reported_without_any_write() {
     disk.fill();
     let text = "a data directory is not writable";
     monitored.expect_finding("disk-errors", text, ClientAccess::ReadWrite);
+}
+
+#[test]
+fn unreachable_share_is_a_disk_error_until_it_is_back() {
+    let directory = TemporaryDirectory::new();
+    let (server, monitored) = start_standalone(&directory, Options::test_defaults());
+
+    let outage = Strace::fail_reads(server.process_id(), "EHOSTDOWN");
+    const DOWN: Expectations = &[(Hlth, "warning all disk-errors."), (Status, "Host is down")];
+    monitored.expect("the share is down", DOWN, || {});
+    let refusal = try_reload(server.process_id());
+    assert!(refusal.code == Some(1) && refusal.errors.contains("cannot reach"), "{refusal:?}");
+
+    drop(outage);
+    monitored.expect("the share is back", &[(Hlth, "well all.")], || {});
 }

@@ -5,6 +5,7 @@ use super::held::{DirectoryWarning, HeldDirectory};
 use super::state_files::{Content, StateFile};
 use super::{
     Directories, Disk, DiskRef, Entry, FileRef, Identity, Lock, OpenMode, is_missing, is_temporary,
+    is_unreachable,
 };
 use crate::names::TEMPORARY_PREFIX;
 use oxkeeper_base::unpoisoned;
@@ -119,7 +120,7 @@ impl DataDirectories {
                 let path = path.display();
                 return Err(io::Error::other(format!("this server did not write {path}")));
             }
-            Err(error) if is_temporary(&error) => return Err(error),
+            Err(error) if is_temporary(&error) || is_unreachable(&error) => return Err(error),
             Ok(Content::Corrupt) | Err(_) => {
                 set_aside_corrupt(&disk, &directory.join(file.name()))?
             }

@@ -2,7 +2,7 @@
 //! tell it from a deletion.
 
 use super::real::OpenDirectory;
-use super::{Disk as _, DiskRef, RealDisk, is_missing, is_permission_denied};
+use super::{Disk as _, DiskRef, RealDisk, is_missing, is_permission_denied, is_unreachable};
 use crate::names::VERSION_DIRECTORY;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_kernel::files::path_of;
@@ -21,6 +21,19 @@ pub enum DirectoryWarning {
     Moved(PathBuf, Option<PathBuf>),
     /// A file or directory cannot be accessed, for this reason.
     Inaccessible(PathBuf, String),
+    /// The server of the network file system with this path cannot be reached, for this reason.
+    Unreachable(PathBuf, String),
+}
+
+impl DirectoryWarning {
+    /// Describes an error that leaves the state of `path` unknown.
+    pub(crate) fn of_error(path: PathBuf, error: &io::Error) -> Self {
+        if is_unreachable(error) {
+            Self::Unreachable(path, error.to_string())
+        } else {
+            Self::Inaccessible(path, error.to_string())
+        }
+    }
 }
 
 impl fmt::Display for DirectoryWarning {
@@ -32,6 +45,9 @@ impl fmt::Display for DirectoryWarning {
             Self::Moved(from, None) => write!(f, "{} was moved or unmounted", from.display()),
             Self::Inaccessible(path, cause) => {
                 write!(f, "cannot access {}: {cause}", path.display())
+            }
+            Self::Unreachable(path, cause) => {
+                write!(f, "cannot reach {}: {cause}", path.display())
             }
         }
     }
@@ -73,9 +89,9 @@ impl HeldDirectory {
         Some((self.directory(), Path::new(name)))
     }
 
-    /// Whether the configured path leads to this directory.
+    /// Whether the configured path leads to this directory. An outage is no sign of a move.
     pub(super) fn is_at_configured_path(&self) -> bool {
-        self.is_at(&self.path).unwrap_or(false)
+        self.is_at(&self.path).unwrap_or_else(|error| is_unreachable(&error))
     }
 
     pub(super) fn is_deleted(&self) -> bool {
@@ -108,7 +124,7 @@ impl HeldDirectory {
             Ok(true) => self.check_permissions().err()?,
             Err(error) => error,
         };
-        Some(DirectoryWarning::Inaccessible(self.path.clone(), error.to_string()))
+        Some(DirectoryWarning::of_error(self.path.clone(), &error))
     }
 
     pub(super) fn check_permissions(&self) -> io::Result<()> {

@@ -2,7 +2,7 @@
 
 use super::{
     Disk, DiskFile, DiskRef, Entry, FileId, FileRef, Identity, Lock, OpenMode, STAT_BLOCK_BYTES,
-    is_no_space, is_permission_denied, release,
+    is_no_space, is_permission_denied, is_unreachable, release,
 };
 use crate::names;
 use rustix::fs::{
@@ -104,6 +104,8 @@ impl<T: Root> Disk for T {
                 // Skip a file that was removed since the listing, and a dangling symbolic link. A
                 // dangling link with the name of a log or snapshot is an error instead.
                 Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
+                // Callers recognise an outage by its error number.
+                Err(error) if is_unreachable(&error.into()) => return Err(error.into()),
                 Err(error) => {
                     let reason = format!("{}: {error}", path.display());
                     return Err(io::Error::new(error.kind(), reason));

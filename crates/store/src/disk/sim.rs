@@ -8,6 +8,7 @@
 
 use crate::disk::{Disk, DiskFile, Entry, FileId, FileRef, Lock, OpenMode};
 use oxkeeper_base::unpoisoned;
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
@@ -61,6 +62,8 @@ struct State {
     interrupted_operation: Option<String>,
     /// `Some` if the disk behaves like an SMB share.
     share: Option<SmbShare>,
+    /// The offset from which on reads fail, and their error.
+    read_error: Option<(u64, Errno)>,
 }
 
 /// The open files of an SMB share, where a rename onto an open file deletes it and then fails.
@@ -353,6 +356,7 @@ impl SimDisk {
             power_cut_at_rename: None,
             interrupted_operation: None,
             share: state.share.as_ref().map(|_| SmbShare::default()),
+            read_error: None,
         })))
     }
 
@@ -423,6 +427,11 @@ impl SimDisk {
     /// Lets the `nth` next write fail with EIO.
     pub fn fail_write(&self, nth: u64) {
         self.state().faults.push(Fault::Write(nth));
+    }
+
+    /// Lets every read that reaches beyond an offset fail with an error; `None` ends that.
+    pub fn fail_reads(&self, error: Option<(u64, Errno)>) {
+        self.state().read_error = error;
     }
 
     /// Cuts the power right before the `nth` next operation that changes something (0 is the next).
@@ -789,6 +798,12 @@ impl DiskFile for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.with_state(|state| {
             let n = state.files[&self.inode].visible.read(buffer, offset);
+            if let Some((from, error)) = state.read_error
+                && offset + n as u64 > from
+            {
+                return Err(error.into());
+            }
+
             state.counts.read_bytes += n as u64;
             Ok(n)
         })

@@ -5,8 +5,8 @@
 
 use super::snappy::SnappyReader;
 use super::{
-    END_BYTES, FILE_HEADER, SnapshotEnd, corrupt, detect_compression, find_tail, read_tail,
-    truncated,
+    END_BYTES, FILE_HEADER, SnapshotEnd, corrupt, detect_compression, end_as_truncation, find_tail,
+    read_tail,
 };
 use crate::disk::chunk::Chunk;
 use crate::disk::{DiskRef, FileReader, FileRef, OpenMode};
@@ -156,9 +156,7 @@ impl SnapshotReader {
 
     fn read_header(&mut self) -> io::Result<()> {
         let mut header = [0; FILE_HEADER.len()];
-        self.read_exact(&mut header).map_err(|error| {
-            if error.kind() == io::ErrorKind::UnexpectedEof { truncated() } else { error }
-        })?;
+        self.read_exact(&mut header).map_err(end_as_truncation)?;
 
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {

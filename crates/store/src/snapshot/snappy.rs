@@ -1,7 +1,7 @@
 //! The stream format of snappy-java: a header, and then compressed blocks, each preceded by its
 //! length in four bytes.
 
-use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, truncated};
+use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, end_as_truncation};
 use std::io::{self, BufRead, Read, Write};
 
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
@@ -83,12 +83,12 @@ impl<R: BufRead> SnappyReader<R> {
 
         while !self.bytes.fill_buf()?.is_empty() {
             let mut length = [0; 4];
-            self.bytes.read_exact(&mut length).map_err(|_| truncated())?;
+            self.bytes.read_exact(&mut length).map_err(end_as_truncation)?;
 
             // Streams may be concatenated, with a header in place of a length.
             if length == SNAPPY_MAGIC[..4] {
                 let mut rest = [0; SNAPPY_HEADER.len() - 4];
-                self.bytes.read_exact(&mut rest).map_err(|_| truncated())?;
+                self.bytes.read_exact(&mut rest).map_err(end_as_truncation)?;
                 continue;
             }
 
@@ -102,7 +102,7 @@ impl<R: BufRead> SnappyReader<R> {
 
     fn read_header(&mut self) -> io::Result<()> {
         let mut header = [0; SNAPPY_HEADER.len()];
-        self.bytes.read_exact(&mut header).map_err(|_| truncated())?;
+        self.bytes.read_exact(&mut header).map_err(end_as_truncation)?;
         if !header.starts_with(&SNAPPY_MAGIC) {
             return Err(corrupt("the snapshot has an invalid snappy-java header"));
         }
@@ -117,7 +117,7 @@ impl<R: BufRead> SnappyReader<R> {
             return Err(corrupt(format!("compressed snappy block is too large: {length} bytes")));
         }
         self.compressed.resize(length, 0);
-        self.bytes.read_exact(&mut self.compressed).map_err(|_| truncated())?;
+        self.bytes.read_exact(&mut self.compressed).map_err(end_as_truncation)?;
 
         let invalid = |_| corrupt("a block of the compressed snapshot is corrupt");
         let decompressed = snap::raw::decompress_len(&self.compressed).map_err(invalid)?;

@@ -4,7 +4,8 @@
 //! each. [`verify`] also verifies their checksums. [`repair()`] writes lost files again.
 //!
 //! A file is intact if the original directory, wherever it is now, contains it complete under its
-//! name. After a permission error its state is unknown, and nothing is repaired.
+//! name. After a permission error, or while a network file system is unreachable, its state is
+//! unknown, and nothing is repaired.
 
 mod copy_back;
 mod foreign;
@@ -20,7 +21,9 @@ pub use repair::{RepairHooks, TreeState, repair};
 pub use verify::{verify, verify_closed, verify_unopened};
 
 use crate::disk::state_files::StateFile;
-use crate::disk::{DirectoryWarning, is_missing, is_out_of_resources, is_permission_denied};
+use crate::disk::{
+    DirectoryWarning, is_missing, is_out_of_resources, is_permission_denied, is_unreachable,
+};
 use crate::names;
 use crate::store::Store;
 use crate::txn_log::known::KnownLog;
@@ -69,16 +72,20 @@ pub enum Defect {
 impl Defect {
     /// Interprets the outcome of comparing a file with what we know of it. Returns `None` if the
     /// file is intact, or if a permission error leaves that unknown. Fails if the process is out of
-    /// descriptors or memory.
+    /// descriptors or memory, or the file system is unreachable.
     fn of(is_intact: io::Result<bool>) -> io::Result<Option<Self>> {
         match is_intact {
             Ok(is_intact) => Ok((!is_intact).then_some(Self::Changed)),
-            Err(error) if is_out_of_resources(&error) => Err(error),
+            Err(error) if is_out_of_resources(&error) || is_unreachable(&error) => Err(error),
             Err(error) if is_permission_denied(&error) => Ok(None),
             Err(error) if is_missing(&error) => Ok(Some(Self::Missing)),
             Err(error) => Ok(Some(Self::Invalid(error.to_string()))),
         }
     }
+}
+
+fn leaves_state_unknown(error: &io::Error) -> bool {
+    is_permission_denied(error) || is_unreachable(error)
 }
 
 impl fmt::Display for Corruption {
@@ -100,27 +107,32 @@ impl Store {
     /// The process is out of descriptors or memory, so the state of the files is unknown.
     pub fn check(&self) -> io::Result<Vec<Corruption>> {
         let mut found = Vec::new();
-        let mut earlier = unpoisoned(self.inventory.last_found.lock());
         for (part, path, is_intact) in self.inventory.needed_files() {
-            // After a permission error the file's state is unknown. Keep what the previous check
-            // found for it, so that the error does not hide a loss that is already known.
-            if is_intact.as_ref().is_err_and(is_permission_denied) {
-                found.extend(earlier.iter().find(|corruption| corruption.part == part).cloned());
-            }
-            found.extend(Defect::of(is_intact)?.map(|defect| Corruption { path, defect, part }));
+            let defect = self.defect(part, is_intact)?;
+            found.extend(defect.map(|defect| Corruption { path, defect, part }));
         }
 
-        earlier.clone_from(&found);
+        unpoisoned(self.inventory.last_found.lock()).clone_from(&found);
         found.extend_from_slice(&self.inventory.corrupt);
         Ok(found)
+    }
+
+    /// Works like [`Defect::of`]. If the file's state is unknown, returns what the previous check
+    /// found for it, so that the error does not hide a loss that is already known.
+    fn defect(&self, part: Part, is_intact: io::Result<bool>) -> io::Result<Option<Defect>> {
+        if !is_intact.as_ref().is_err_and(leaves_state_unknown) {
+            return Defect::of(is_intact);
+        }
+        let earlier = unpoisoned(self.inventory.last_found.lock());
+        Ok(earlier.iter().find(|it| it.part == part).map(|it| it.defect.clone()))
     }
 
     /// Returns a directory that was moved, or a directory or needed file that cannot be accessed.
     pub fn warning(&self) -> Option<DirectoryWarning> {
         self.inventory.directories.warning().or_else(|| {
             self.inventory.needed_files().into_iter().find_map(|(_, path, is_intact)| {
-                let error = is_intact.err().filter(is_permission_denied)?;
-                Some(DirectoryWarning::Inaccessible(path, error.to_string()))
+                let error = is_intact.err().filter(leaves_state_unknown)?;
+                Some(DirectoryWarning::of_error(path, &error))
             })
         })
     }
@@ -169,7 +181,7 @@ impl Store {
     }
 
     fn log_defect(&self, log: &KnownLog) -> io::Result<Option<Defect>> {
-        Defect::of(log.is_intact(&self.disk, &self.log_path(log.first)))
+        self.defect(Part::Log(log.first), log.is_intact(&self.disk, &self.log_path(log.first)))
     }
 
     pub(crate) fn log_path(&self, first: Zxid) -> PathBuf {

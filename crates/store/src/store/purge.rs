@@ -1,6 +1,6 @@
 //! Removes snapshots and logs that are no longer needed (`autopurge`). The caller decides when.
 
-use crate::disk::{Entry, is_temporary};
+use crate::disk::{Entry, is_temporary, is_unreachable};
 use crate::names;
 use crate::snapshot;
 use crate::store::Store;
@@ -57,7 +57,7 @@ impl Store {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unverified.path.display());
         }
-        let is_unknown = outcome.as_ref().is_err_and(is_temporary);
+        let is_unknown = outcome.as_ref().is_err_and(|it| is_temporary(it) || is_unreachable(it));
         self.verified_snapshots.insert(unverified.key, (!is_unknown).then_some(outcome.is_ok()));
     }
 

@@ -12,6 +12,7 @@ mod large_files;
 mod log;
 mod log_directory;
 mod log_repair;
+mod outage;
 mod power_loss;
 mod read_volume;
 mod sync_proof;

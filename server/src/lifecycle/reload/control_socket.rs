@@ -77,7 +77,7 @@ impl Outcome {
             ),
             Refusal::Directory(_) => (
                 EXIT_BROKEN,
-                "\nThe server keeps running unchanged. Restore the directory's path and \
+                "\nThe server keeps running unchanged. Restore the directory's mount, path and \
                  permissions, then reload again",
             ),
             Refusal::Restart(_) | Refusal::Busy(_) => {

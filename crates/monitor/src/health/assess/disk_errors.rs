@@ -13,6 +13,8 @@ const HUNG_MS: u64 = 30_000;
 /// order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskWrite {
+    /// Any write, because a network file system is unreachable.
+    Access,
     /// A temporary file in each data directory.
     Probe,
     /// The last committed zxid.
@@ -47,6 +49,7 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
     }
 
     let message = match errors.failures.first_key_value() {
+        Some((DiskWrite::Access, error)) => format!("a network file system is down: {error}"),
         Some((DiskWrite::Probe, error)) => format!("a data directory is not writable: {error}"),
         Some((DiskWrite::EpochRecord, error)) => {
             format!("oxkeeper.epochs cannot be written to dataDir: {error}")
@@ -84,7 +87,9 @@ mod tests {
 
     #[test]
     fn failed_write_is_a_warning_unless_the_disk_is_known_to_be_full() {
-        for write in [DiskWrite::Probe, DiskWrite::EpochRecord, DiskWrite::Snapshot] {
+        for write in
+            [DiskWrite::Access, DiskWrite::Probe, DiskWrite::EpochRecord, DiskWrite::Snapshot]
+        {
             let mut facts = standalone_facts();
             facts.disk_errors.failures.insert(write, "EIO".to_owned());
             let draft = finding(&facts).expect("a finding");

@@ -58,7 +58,7 @@ pub(crate) struct Inventory {
     pub snapshots: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The files that the last verification has rejected.
     pub(super) corrupt: Vec<Corruption>,
-    /// What the last [`Store::check`] has found. The next check reuses it for files that it may not
+    /// What the last [`Store::check`] has found. The next check reuses it for files that it cannot
     /// read.
     pub(super) last_found: Mutex<Vec<Corruption>>,
     /// The latest lost log that a repair has replaced with a snapshot.

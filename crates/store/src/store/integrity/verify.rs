@@ -2,7 +2,7 @@
 //! including their checksums.
 
 use super::{Corruption, Defect, Part};
-use crate::disk::DiskRef;
+use crate::disk::{DiskRef, is_unreachable};
 use crate::recovery::epochs::EpochFiles;
 use crate::recovery::{History, OpenError, validate_logs, validate_logs_with_progress};
 use crate::store::{Directories, Store};
@@ -178,6 +178,7 @@ fn read_logs(
 fn without_remedy(error: OpenError) -> io::Error {
     match error {
         OpenError::Corrupt(corrupt) => io::Error::other(corrupt.reason),
+        OpenError::Io(_, error) if is_unreachable(&error) => error,
         error => io::Error::other(error),
     }
 }
