@@ -625,4 +625,17 @@ mod tests {
         files.activate(&config(3)).unwrap();
         assert!(modified(&record) > Some(SystemTime::UNIX_EPOCH));
     }
+
+    #[test]
+    fn the_new_version_is_named_only_if_the_file_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("zoo.cfg");
+        assert_eq!(lost_file_advice(&path), "");
+
+        fs::write(sibling_path(&path, TEMPORARY_SUFFIX), "new").unwrap();
+        assert!(lost_file_advice(&path).ends_with("zoo.cfg.oxkeeper-new"));
+
+        fs::write(&path, "old").unwrap();
+        assert_eq!(lost_file_advice(&path), "");
+    }
 }

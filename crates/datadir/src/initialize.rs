@@ -49,7 +49,7 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
         let lock = path.join("version-2/oxkeeper.lock");
         if is_in_use(&lock) {
             return Err(Failure::unexpected(format!(
-                "{} is in use by a running server: stop it first. It has locked oxkeeper.lock",
+                "{} is in use by a running server: stop it first (oxkeeper.lock is locked)",
                 path.display()
             )));
         }

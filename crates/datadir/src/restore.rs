@@ -660,7 +660,7 @@ pub fn write(
         if locks.is_empty() || to.snapshots() != to.logs() {
             let Some(lock) = disk.lock(&directory.join(names::LOCK)).map_err(create_error)? else {
                 return Err(Failure::unexpected(format!(
-                    "{} is in use by a running server: stop it first. It has locked oxkeeper.lock",
+                    "{} is in use by a running server: stop it first (oxkeeper.lock is locked)",
                     directory.display()
                 )));
             };

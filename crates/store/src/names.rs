@@ -135,6 +135,11 @@ pub fn is_standard_log_name(name: &str) -> bool {
     log_zxid(name).is_some_and(|zxid| name == log_name(zxid))
 }
 
+/// Returns the name of the log that a file is the complete copy of.
+pub(crate) fn copied_log(name: &str) -> Option<&str> {
+    name.strip_prefix(LOG_COPY_PREFIX).filter(|log| is_standard_log_name(log))
+}
+
 /// Returns whether a snapshot has a name that servers give to finished ones.
 pub fn is_standard_snapshot_name(name: &str) -> bool {
     snapshot_zxid(name)

@@ -45,7 +45,7 @@ use crate::format::clean_marker::{self, SyncProof};
 use crate::names;
 use crate::snapshot::{
     FILE_HEADER, SnapshotDigest, SnapshotEnd, SnapshotReader, decode_snapshot_framing,
-    looks_complete,
+    looks_complete, verify,
 };
 use crate::txn_log::reader::LogFile;
 use history::{covers_snapshot, uncovered_snapshot_error};
@@ -206,11 +206,9 @@ fn load_newest<T, E: fmt::Display>(
 
         // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
         // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
-        // so startup fails instead of trying an older snapshot. The same holds for an outage.
-        match location.disk.open(&path, OpenMode::Read) {
-            Ok(file) => file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?,
-            Err(error) if is_unreachable(&error) => return Err(OpenError::Io(path, error)),
-            Err(_) => {}
+        // so startup fails instead of trying an older snapshot.
+        if let Ok(file) = location.disk.open(&path, OpenMode::Read) {
+            file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
         }
 
         let attempt = if foreign.contains(&name) {
@@ -228,6 +226,11 @@ fn load_newest<T, E: fmt::Display>(
             Err(reason) => {
                 notes.push(format!("problem reading snap file {}: {reason}", path.display()));
             }
+        }
+
+        // An outage is no corruption. `load` returns only a text, so read again to get the error.
+        if let Some(error) = verify(location.disk, &path).err().filter(is_unreachable) {
+            return Err(OpenError::Io(path, error));
         }
 
         // Only a standard name proves that the server reached this zxid, so files like

@@ -67,7 +67,7 @@ fn check_directory(
             let text = format!("{} is in use by a running server", directory.display());
             match replaced.filter(|process| process.has_open(&lock)) {
                 Some(_) => report.ok(&format!("{text}: the one to be replaced")),
-                None => report.warn(&format!("{text}, which has locked {}", names::LOCK)),
+                None => report.warn(&format!("{text}: {} is locked", names::LOCK)),
             }
         }
         Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),

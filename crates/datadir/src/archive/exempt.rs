@@ -80,7 +80,7 @@ impl Exempt {
         });
         added.truncate(last_before_new_fall.max(last_before_old_fall).map_or(0, |last| last + 1));
 
-        if !has_list || !added.is_empty() {
+        if !directory.join(FILE).exists() || !added.is_empty() {
             let text: String =
                 known.iter().chain(&added).map(|entry| entry.name() + "\n").collect();
             write_atomically(&RealDisk::shared(), directory, FILE, text.as_bytes())
@@ -92,4 +92,23 @@ impl Exempt {
 
 fn digest_of(path: &Path) -> Option<u64> {
     Some(snapshot::verify(&RealDisk::shared(), path).ok()?.digest?.digest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_proto::Zxid;
+
+    #[test]
+    fn a_list_that_a_failed_rename_has_deleted_is_recovered() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        let entry = |time: &str, zxid| Entry { time: time.to_owned(), zxid: Zxid(zxid) };
+        let exempt = entry("20270101T000000Z", 9);
+        fs::write(replacement_path(directory, FILE), exempt.name() + "\n").unwrap();
+
+        let new = entry("20270102T000000Z", 10);
+        assert!(Exempt::update(directory, vec![exempt.clone()], &new, 0).unwrap().is_empty());
+        assert_eq!(fs::read_to_string(directory.join(FILE)).unwrap(), exempt.name() + "\n");
+    }
 }

@@ -98,7 +98,8 @@ impl HeldDirectory {
         let file = &self.directory().file;
         // The link count alone is unreliable: some network file systems always report 0, and
         // overlayfs may never do so.
-        let is_unlinked = file.metadata().map_or_else(|it| is_missing(&it), |it| it.nlink() == 0);
+        let is_gone = |error| is_missing(&error) || is_unreachable(&error);
+        let is_unlinked = file.metadata().map_or_else(is_gone, |it| it.nlink() == 0);
         !self.is_at_configured_path()
             && (is_unlinked || path_of(file).is_some_and(|(_, deleted)| deleted))
     }
@@ -183,8 +184,14 @@ impl HeldDirectory {
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
-        let held = self.directory().file.metadata()?;
-        match fs::metadata(path) {
+        let found = fs::metadata(path);
+        let held = match self.directory().file.metadata() {
+            // The share was mounted again. Our descriptors of the old mount stay unusable.
+            Err(_) if found.as_ref().is_ok_and(|it| it.dev() != self.device) => return Ok(false),
+            held => held?,
+        };
+
+        match found {
             Ok(found) => Ok((found.dev(), found.ino()) == (held.dev(), held.ino())),
             Err(error) if is_missing(&error) => Ok(false),
             Err(error) => Err(error),

@@ -2,7 +2,7 @@
 //!
 //! On an SMB share, a rename onto an open file deletes that file and then fails, which leaves only
 //! the copy. So the copy is first renamed to `oxkeeper.copy.<log>`. That name proves it complete,
-//! and a start installs it if the log is gone.
+//! and the next start installs it.
 
 use super::Tail;
 use super::log_copy::copy_known_records;
@@ -37,42 +37,49 @@ pub(super) fn install(disk: &DiskRef, logs: &Path, name: &str) -> io::Result<()>
         .or_else(|error| rename_into_place(disk, logs, &path, name).map_err(|_| error))
         .map_err(|error| {
             io::Error::other(format!(
-                "cannot replace {name} with {copy}: {error}. Keep that copy, stop any program \
-                 that has the log open, and restart the server"
+                "cannot replace {name} with {copy}: {error}. The log may be deleted, so keep that \
+                 copy, and start neither ZooKeeper nor Oxkeeper 0.7.0 or older. Stop any program \
+                 that has the log open, and restart this server"
             ))
         })
 }
 
-/// Installs a copy that an earlier start has left if its log is gone, and removes it otherwise.
+/// Installs a copy that an earlier start has left. Its log may be gone, or have bad blocks.
 ///
 /// # Errors
 /// The disk fails, or another server has continued the history without the log.
 pub(crate) fn finish(disk: &DiskRef, logs: &Path) -> io::Result<()> {
     let entries = disk.list(logs)?;
-    for copy in entries.iter().map(|entry| &entry.name) {
-        let name = copy.strip_prefix(LOG_COPY_PREFIX).filter(|it| names::is_standard_log_name(it));
-        let Some(name) = name else { continue };
+    for copy in &entries {
+        let Some(name) = names::copied_log(&copy.name) else { continue };
+        let path = logs.join(&copy.name);
+        let checksum = first_checksum(disk, &path)?;
+        let has_log = checksum.is_some() && first_checksum(disk, &logs.join(name))? == checksum;
 
-        // The removal is durable, so that no power cut brings the copy back after a TRUNC.
-        let checksum = first_checksum(disk, &logs.join(copy))?;
-        if checksum.is_some() && first_checksum(disk, &logs.join(name))? == checksum {
-            disk.remove(&logs.join(copy))?;
-            disk.sync_directory(logs)?;
-            continue;
-        }
-
-        // ZooKeeper and Oxkeeper up to 0.7.0 ignore the copy, and may have run here since.
-        for later in entries.iter().filter(|it| names::log_zxid(&it.name) >= names::log_zxid(name))
-        {
-            if first_checksum(disk, &logs.join(&later.name))?.is_some() {
-                return Err(io::Error::other(format!(
-                    "{copy} has the transactions of a deleted log, and another server has written \
-                     {} since. Move the copy out of this directory, keep it, and restart",
-                    later.name
-                )));
+        // ZooKeeper and Oxkeeper up to 0.7.0 ignore the copy. They may have run here since, and
+        // have truncated the log or written another one.
+        let is_truncated = entries.iter().any(|log| log.name == name && log.size < copy.size);
+        let mut foreign = None;
+        for log in entries.iter().filter(|it| names::log_zxid(&it.name) >= names::log_zxid(name)) {
+            if first_checksum(disk, &logs.join(&log.name))?.is_some_and(|it| Some(it) != checksum) {
+                foreign = Some(&log.name);
             }
         }
-        install(disk, logs, name)?;
+
+        if has_log && (is_truncated || foreign.is_some()) {
+            // The removal is durable, so that no power cut brings the copy back after a TRUNC.
+            disk.remove(&path)?;
+            disk.sync_directory(logs)?;
+        } else if let Some(foreign) = foreign {
+            return Err(io::Error::other(format!(
+                "{} has the transactions of a deleted log, and another server has written \
+                 {foreign} since. Move the copy out of this directory, keep it, and restart",
+                copy.name
+            )));
+        } else {
+            log::warn!("Installing {} as {name}", path.display());
+            install(disk, logs, name)?;
+        }
     }
     Ok(())
 }

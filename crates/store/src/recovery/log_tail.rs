@@ -48,7 +48,7 @@ pub(crate) fn repair<T>(
         let prefix =
             LogPrefix { log: file.zxid, last: history.last, end: tail.end as u64, identity: None };
         if may_be_only_cached || !tail.is_clean() {
-            rewrite_log(disk, logs, file, &tail, &mut history.notes)?;
+            rewrite_log(disk, logs, file, &tail)?;
             *file = LogFile::open(disk, logs, &file.name)?;
             let identity = file.file.id().map(|id| (id, tail.content.hash));
             durable = Some(LogPrefix { identity, ..prefix });
@@ -82,15 +82,9 @@ fn remove_empty_logs(
     disk.sync_directory(logs)
 }
 
-/// Makes the records that are not proven durable, and removes the torn tail. The log is replaced by
-/// a copy only if it must not or cannot be changed.
-fn rewrite_log(
-    disk: &DiskRef,
-    logs: &Path,
-    file: &mut LogFile,
-    tail: &Tail,
-    notes: &mut Vec<String>,
-) -> io::Result<()> {
+/// Makes the unproven records durable, and removes the torn tail. The log is replaced by a copy
+/// only if it must not or cannot be changed.
+fn rewrite_log(disk: &DiskRef, logs: &Path, file: &mut LogFile, tail: &Tail) -> io::Result<()> {
     let name = file.name.clone();
     // The torn tail is saved for the operator first, since no start after a crash would find it
     // again once the log is repaired. The server does not need it, so a failure is ignored.
@@ -105,20 +99,21 @@ fn rewrite_log(
     if !is_protected {
         let Err(error) = repair_in_place(disk, logs, file, tail) else { return Ok(()) };
         // The disk blocks may be bad, and a copy gets new ones.
-        notes.push(format!("Cannot repair {name} in place ({error}); replacing it with a copy"));
+        log::warn!("Cannot repair {name} in place ({error}); replacing it with a copy");
     }
 
     match log_replacement::prepare(disk, logs, file, tail) {
-        // The server must start on a full disk. A backup that shares the file loses no record.
-        Err(error) if is_protected && is_no_space(&error) => {
-            notes.push(format!("Not enough disk space to copy {name}; repairing it in place"));
-            repair_in_place(disk, logs, file, tail)
-        }
-        copy => {
+        Ok(copy) => {
             // This closes the log. On an SMB share, a rename cannot replace an open file.
-            *file = copy?;
+            *file = copy;
             log_replacement::install(disk, logs, &name)
         }
+        // The server must start on a full disk. A backup that shares the file loses no record.
+        Err(error) if is_protected && is_no_space(&error) => {
+            log::warn!("Not enough disk space to copy {name}; repairing it in place");
+            repair_in_place(disk, logs, file, tail)
+        }
+        Err(error) => Err(error),
     }
 }
 

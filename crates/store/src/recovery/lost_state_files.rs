@@ -5,7 +5,7 @@
 //! so a member could gain a vote without it. Its replacement is not installed, because it may be
 //! ahead of the history.
 
-use super::{OpenError, corrupt};
+use super::{Corrupt, OpenError, corrupt};
 use crate::disk::atomic_file::replacement_path;
 use crate::disk::{DiskRef, is_unreachable};
 use crate::names::{ACCEPTED_EPOCH, EPOCH_RECORD, LOG_DIRECTORY, MEMBERS};
@@ -20,29 +20,32 @@ pub fn check_state_files(disk: &DiskRef, directory: &Path) -> Result<(), OpenErr
     // `currentEpoch` is not needed: `oxkeeper.epochs` has its number whenever it is replaced.
     for name in [ACCEPTED_EPOCH, EPOCH_RECORD, LOG_DIRECTORY, MEMBERS] {
         let path = directory.join(name);
-        match disk.read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // Later steps would take the unreadable file for a missing one.
-            Err(error) if is_unreachable(&error) => return Err(OpenError::Io(path, error)),
-            _ => continue,
-        }
-
+        let Err(error) = disk.read(&path) else { continue };
         let replacement = replacement_path(directory, name);
-        if disk.exists(&replacement).map_err(|error| OpenError::Io(replacement.clone(), error))? {
-            let reason = format!(
-                "{} is missing, and was being replaced. On an SMB share, that deletes a file which \
-                 another program has open.",
-                path.display()
-            );
-            let remedy = format!(
-                "Check that zoo.cfg lists the current servers. If the others have a quorum: move \
-                 the version-2 directories aside, keep them, and restart the server so that it \
-                 syncs from the leader. Otherwise, only if no transaction log is missing: delete \
-                 {} and restart.",
-                replacement.display()
-            );
-            return Err(corrupt(reason, &remedy).into());
+        let was_being_replaced =
+            disk.exists(&replacement).map_err(|error| OpenError::Io(replacement.clone(), error))?;
+
+        if was_being_replaced && error.kind() == io::ErrorKind::NotFound {
+            return Err(refusal(&path, &replacement).into());
+        }
+        // Later steps would take the unreadable file for a missing one.
+        if was_being_replaced || is_unreachable(&error) {
+            return Err(OpenError::Io(path, error));
         }
     }
     Ok(())
+}
+
+fn refusal(path: &Path, replacement: &Path) -> Corrupt {
+    let reason = format!(
+        "{} is missing, and was being replaced. On an SMB share, that deletes a file which another \
+         program has open.",
+        path.display()
+    );
+    let remedy = format!(
+        "Follow the runbook startup-failure.md: resynchronise a member from its leader, or check \
+         that no transaction log is missing, delete {} and restart.",
+        replacement.display()
+    );
+    corrupt(reason, &remedy)
 }

@@ -17,7 +17,8 @@
 //! temporary names, and *visible* once ZooKeeper would read them.
 
 use crate::disk::DiskRef;
-use crate::disk::atomic_file::write_atomically;
+use crate::disk::atomic_file::{replacement_path, write_atomically};
+use crate::disk::state_files::StateFile;
 use crate::format::checksum;
 use crate::format::log::scan_bytes;
 use crate::names;
@@ -141,6 +142,11 @@ pub fn replace_history(
     // report a gap.
     mark_as_new_member(disk, &directories.snapshots())?;
     adopt(disk, directories, zxid, GIVEN_UP)?;
+
+    // A new member needs no state file that a failed rename has deleted.
+    for file in StateFile::ALL {
+        let _ = disk.remove(&replacement_path(&directories.snapshots(), file.name()));
+    }
     Ok(())
 }
 

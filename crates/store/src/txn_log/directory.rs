@@ -274,6 +274,8 @@ impl LogDirectory {
     /// # Errors
     /// When a directory or log cannot be read. A directory that does not exist counts as empty.
     pub fn check(&self) -> io::Result<Option<Mismatch>> {
+        self.check_no_log_copy()?;
+
         // A running server changes the record before it removes the log that it names, and writes a
         // snapshot before it purges. So the logs are listed before the snapshots, and the result
         // counts only if the record is the same afterwards.
@@ -326,6 +328,18 @@ impl LogDirectory {
                 _ => None,
             },
         })
+    }
+
+    /// Fails if a failed rename has left only the copy of a log, which no tool reads.
+    fn check_no_log_copy(&self) -> io::Result<()> {
+        let entries = self.list(&self.directories.logs())?;
+        let mut copied = entries.iter().filter_map(|entry| names::copied_log(&entry.name));
+        let Some(log) = copied.find(|log| entries.iter().all(|entry| entry.name != *log)) else {
+            return Ok(());
+        };
+        Err(io::Error::other(format!(
+            "{log} was deleted by a failed rename: start the server once to install its copy"
+        )))
     }
 
     /// Detects a caller that has not specified the server's `dataLogDir`. Returns the record if it

@@ -7,7 +7,9 @@ use oxkeeper_store::disk::atomic_file::{replacement_path, write_atomically};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::store::adopt::replace_history;
 use oxkeeper_store::{Directories, Disk as _, Epochs, OpenOptions, Opened, Store};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -27,10 +29,13 @@ fn share() -> SimDisk {
     disk
 }
 
+fn directories() -> Directories {
+    Directories { data: "/data".into(), log: "/logs".into() }
+}
+
 fn open(disk: &SimDisk) -> Outcome<Opened<Vec<u8>>> {
-    let directories = Directories { data: "/data".into(), log: "/logs".into() };
     let options = OpenOptions::default();
-    Ok(Store::open_with_reader(&shared(disk), &directories, &options, read_opaque_body)?)
+    Ok(Store::open_with_reader(&shared(disk), &directories(), &options, read_opaque_body)?)
 }
 
 fn start(disk: &SimDisk) -> Outcome<(Store, Epochs)> {
@@ -108,6 +113,29 @@ fn a_member_that_has_lost_its_log_gains_no_vote_with_a_deleted_state_file() {
         disk.crash();
         assert!(start(&disk).is_err(), "{name}");
     }
+}
+
+#[test]
+fn an_unreadable_state_file_beside_its_replacement_stops_the_start() {
+    let disk = member();
+    let replacement = replacement_path(Path::new(DATA), names::EPOCH_RECORD);
+    disk.put(&replacement, b"");
+    disk.fail_reads(Some((0, Errno::IO)));
+
+    assert!(start(&disk).err().expect("a refusal").to_string().contains(names::EPOCH_RECORD));
+    assert!(disk.exists(&replacement).unwrap());
+}
+
+#[test]
+fn a_restored_member_starts_without_a_deleted_state_file() {
+    let disk = member();
+    let _reader = disk.open(&path(names::MEMBERS), OpenMode::Read).unwrap();
+    run(&disk).unwrap_err();
+    disk.crash();
+
+    disk.put(&path("restored"), &disk.read(&path("snapshot.0")).unwrap());
+    replace_history(&shared(&disk), &directories(), &path("restored"), Zxid::ZERO).unwrap();
+    assert_eq!(start(&disk).unwrap().1.standing, Standing::New);
 }
 
 #[test]

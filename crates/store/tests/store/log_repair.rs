@@ -6,6 +6,7 @@ use oxkeeper_store::disk::OpenMode;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::store::adopt::replace_history;
+use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Disk as _, TxnLog};
 use std::path::PathBuf;
 
@@ -84,8 +85,10 @@ fn a_failed_overwrite_is_replaced_by_a_copy_and_only_a_failed_copy_stops_the_sta
     assert!(open(&disk).is_err());
 
     disk.fail_write(0);
+    let id = || disk.open(&path(LOG), OpenMode::Read).unwrap().id();
+    let original = id();
     let opened = open(&disk).unwrap();
-    assert!(opened.notes.concat().contains("Cannot repair log.1 in place"));
+    assert_ne!(id(), original);
     assert_eq!(common::history(&opened).len(), LAST.0 as usize);
     drop(opened);
 
@@ -157,6 +160,33 @@ fn the_copy_is_removed_if_zookeeper_has_continued_its_log() {
 
     assert_eq!(last(&disk), LAST.next());
     assert!(!disk.exists(&path(COPY)).unwrap());
+}
+
+#[test]
+fn the_copy_replaces_a_log_with_bad_blocks_but_undoes_no_truncation() {
+    const HALF_BYTES: u64 = 5016;
+    let with_copy = killed_on_share();
+    assert_eq!(last(&with_copy), LAST);
+    with_copy.put(&path(COPY), &with_copy.read(&path(LOG)).unwrap());
+
+    let corrupt = with_copy.fork();
+    let log = corrupt.open(&path(LOG), OpenMode::ReadWrite).unwrap();
+    log.write_all_at(&[0; 5000], HALF_BYTES).unwrap();
+    corrupt.crash();
+    assert_eq!(last(&corrupt), LAST);
+
+    with_copy.open(&path(LOG), OpenMode::ReadWrite).unwrap().set_size(HALF_BYTES).unwrap();
+    assert_eq!(last(&with_copy), Zxid(50));
+}
+
+#[test]
+fn the_tools_refuse_a_directory_that_has_only_the_copy() {
+    let disk = with_only_the_copy();
+    let check = || LogDirectory::new(&shared(&disk), &directories()).check();
+    assert!(check().unwrap_err().to_string().contains("start the server once"));
+
+    assert_eq!(last(&disk), LAST);
+    assert_eq!(check().unwrap(), None);
 }
 
 #[test]

@@ -92,9 +92,13 @@ fn an_outage_does_not_make_a_compressed_snapshot_look_truncated() {
 
 #[test]
 fn a_start_during_an_outage_reports_no_corruption() {
-    let (disk, _) = running();
-    disk.crash();
-    disk.fail_reads(Some((0, Errno::HOSTDOWN)));
+    let (disk, mut store) = running();
+    write_snapshot(&mut store, Zxid(100), Compression::None, 300_000).unwrap();
 
-    assert!(matches!(open(&disk), Err(OpenError::Io(..))));
+    // All reads fail, or only those of the newest snapshot.
+    for offset in [0, 200_000] {
+        disk.crash();
+        disk.fail_reads(Some((offset, Errno::HOSTDOWN)));
+        assert!(matches!(open(&disk), Err(OpenError::Io(..))), "{offset}");
+    }
 }
