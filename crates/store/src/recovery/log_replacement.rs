@@ -8,9 +8,10 @@ use super::Tail;
 use super::log_copy::copy_known_records;
 use crate::disk::atomic_file::{rename_into_place, replace_with, temporary_path};
 use crate::disk::{DiskRef, OpenMode};
-use crate::format::log::{FILE_HEADER, known_record_at};
+use crate::format::log::{FILE_HEADER, known_record_at, scan_bytes};
 use crate::names::{self, LOG_COPY_PREFIX};
 use crate::txn_log::reader::{LogFile, LogWindow};
+use oxkeeper_proto::Zxid;
 use std::io;
 use std::path::Path;
 
@@ -53,20 +54,24 @@ pub(crate) fn finish(disk: &DiskRef, logs: &Path) -> io::Result<()> {
     for copy in &entries {
         let Some(name) = names::copied_log(&copy.name) else { continue };
         let path = logs.join(&copy.name);
-        let checksum = first_checksum(disk, &path)?;
-        let has_log = checksum.is_some() && first_checksum(disk, &logs.join(name))? == checksum;
+        let copied = Content::of(disk, &path)?;
+        let log = Content::of(disk, &logs.join(name))?;
 
-        // ZooKeeper and Oxkeeper up to 0.7.0 ignore the copy. They may have run here since, and
-        // have truncated the log or written another one.
-        let is_truncated = entries.iter().any(|log| log.name == name && log.size < copy.size);
+        // ZooKeeper and Oxkeeper up to 0.7.0 ignore the copy, and may have run here since. They may
+        // have written another log, truncated this one, or received it again and appended to it.
         let mut foreign = None;
-        for log in entries.iter().filter(|it| names::log_zxid(&it.name) >= names::log_zxid(name)) {
-            if first_checksum(disk, &logs.join(&log.name))?.is_some_and(|it| Some(it) != checksum) {
-                foreign = Some(&log.name);
+        for later in entries.iter().filter(|it| names::log_zxid(&it.name) >= names::log_zxid(name))
+        {
+            let first = Content::of(disk, &logs.join(&later.name))?.first_checksum;
+            if first.is_some() && first != copied.first_checksum {
+                foreign = Some(&later.name);
             }
         }
+        let is_truncated = entries.iter().any(|it| it.name == name && it.size < copy.size);
+        let is_outdated = foreign.is_some() || is_truncated || log.last > copied.last;
 
-        if has_log && (is_truncated || foreign.is_some()) {
+        // An equal log is still replaced: SMB shows a deleted file until everybody has closed it.
+        if is_outdated && log.last.is_some() && log.first_checksum == copied.first_checksum {
             // The removal is durable, so that no power cut brings the copy back after a TRUNC.
             disk.remove(&path)?;
             disk.sync_directory(logs)?;
@@ -84,11 +89,20 @@ pub(crate) fn finish(disk: &DiskRef, logs: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the checksum of a log's first record; `None` if the log is missing or has no record.
-fn first_checksum(disk: &DiskRef, path: &Path) -> io::Result<Option<u32>> {
-    let mut bytes = match disk.open(path, OpenMode::Read) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => LogWindow::of(file?)?,
-    };
-    Ok(known_record_at(&mut bytes, FILE_HEADER.len())?.map(|record| record.checksum))
+/// The valid records of a log. Both fields are `None` if it is missing or has none.
+#[derive(Default)]
+struct Content {
+    first_checksum: Option<u32>,
+    last: Option<Zxid>,
+}
+
+impl Content {
+    fn of(disk: &DiskRef, path: &Path) -> io::Result<Self> {
+        let mut bytes = match disk.open(path, OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            file => LogWindow::of(file?)?,
+        };
+        let first_checksum = known_record_at(&mut bytes, FILE_HEADER.len())?.map(|it| it.checksum);
+        Ok(Self { first_checksum, last: scan_bytes(&mut bytes, |_| {})?.last })
+    }
 }

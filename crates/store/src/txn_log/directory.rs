@@ -330,15 +330,14 @@ impl LogDirectory {
         })
     }
 
-    /// Fails if a failed rename has left only the copy of a log, which no tool reads.
+    /// Fails if there is a copy of a log, which no tool reads. The log may be gone or corrupt.
     fn check_no_log_copy(&self) -> io::Result<()> {
         let entries = self.list(&self.directories.logs())?;
-        let mut copied = entries.iter().filter_map(|entry| names::copied_log(&entry.name));
-        let Some(log) = copied.find(|log| entries.iter().all(|entry| entry.name != *log)) else {
+        let Some(log) = entries.iter().find_map(|entry| names::copied_log(&entry.name)) else {
             return Ok(());
         };
         Err(io::Error::other(format!(
-            "{log} was deleted by a failed rename: start the server once to install its copy"
+            "the repair of {log} is unfinished: start the server once on this directory"
         )))
     }
 

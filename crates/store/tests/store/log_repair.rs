@@ -180,6 +180,15 @@ fn the_copy_replaces_a_log_with_bad_blocks_but_undoes_no_truncation() {
 }
 
 #[test]
+fn the_copy_does_not_replace_a_log_that_reaches_further() {
+    let disk = killed_on_share();
+    disk.put(&path(COPY), &disk.read(&path(LOG)).unwrap()[..5016]);
+
+    assert_eq!(last(&disk), LAST);
+    assert!(!disk.exists(&path(COPY)).unwrap());
+}
+
+#[test]
 fn the_tools_refuse_a_directory_that_has_only_the_copy() {
     let disk = with_only_the_copy();
     let check = || LogDirectory::new(&shared(&disk), &directories()).check();
