@@ -196,9 +196,8 @@ fn a_snapshot_replaces_logs_removed_from_a_running_server() {
             fs::remove_file(directory.path.join("data/version-2").join(name)).expect("removed");
         }
     }
-    server.wait_until("a snapshot", || {
-        files(&directory.path).iter().any(|(name, _)| name.starts_with("snapshot."))
-    });
+    // A regular snapshot that was still running may appear first, and lack the last znodes.
+    server.wait_for_log("Data files are intact again");
     server.kill();
     server.restart();
     assert_eq!(tree(&server).len(), NODES);
