@@ -24,7 +24,7 @@ mod short_faults;
 mod slow_links;
 mod stuck_requests;
 
-pub use self::report::{ClusterReport, ReloadCounts};
+pub use self::report::{ClusterReport, Counter};
 pub use self::scaling::Scaling;
 
 use self::clients::Socket;
@@ -348,7 +348,7 @@ impl Cluster {
     pub fn run(mut self, steps: usize) -> ClusterReport {
         let start_ms = self.now.mono_ms;
         for _ in 0..steps {
-            self.report.steps += 1;
+            self.report[Counter::Steps] += 1;
             self.draw_faults();
             self.isolate_leader();
             self.maybe_reload();
@@ -362,31 +362,33 @@ impl Cluster {
             self.run_quiet_phase();
         }
 
-        self.report.virtual_ms = self.now.mono_ms - start_ms;
+        self.report[Counter::SimulatedMs] = (self.now.mono_ms - start_ms) as usize;
         self.collect_counts();
-        self.report.reads_after_writes =
+        self.report[Counter::ReadsAfterWrites] =
             self.read_checker.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
         self.report
     }
 
     /// Copies the counters of the checkers, the members and the clients into the report.
     fn collect_counts(&mut self) {
-        self.report.expiries = self.lease_checker.checked;
-        self.report.acknowledged = self.oracle.acknowledged;
-        self.report.hierarchical_writes = self.oracle.hierarchical_writes;
-        self.report.reconfigurations = self.oracle.reconfigurations;
-        self.report.leaders_established = self.oracle.leaders_established;
-        self.report.learners_synced = self.oracle.learners_synced;
+        self.report[Counter::Expiries] = self.lease_checker.checked;
+        self.report[Counter::Acknowledged] = self.oracle.acknowledged;
+        self.report[Counter::HierarchicalWrites] = self.oracle.hierarchical_writes;
+        self.report[Counter::Reconfigurations] = self.oracle.reconfigurations;
+        self.report[Counter::Leaders] = self.oracle.leaders_established;
+        self.report[Counter::Learners] = self.oracle.learners_synced;
 
         for member in self.hosts.iter().filter_map(|host| host.member.as_ref()) {
             self.report.add_member_counts(member);
         }
 
-        self.report.watch_events = self.clients.iter().map(|client| client.watch_events).sum();
-        self.report.read_only_replies =
+        self.report[Counter::WatchEvents] =
+            self.clients.iter().map(|client| client.watch_events).sum();
+        self.report[Counter::ReadOnlyReplies] =
             self.clients.iter().map(|client| client.read_only_replies).sum();
-        self.report.syncs = self.clients.iter().map(|client| client.syncs).sum();
-        self.report.client_timeouts = self.clients.iter().map(|client| client.timeouts).sum();
+        self.report[Counter::Syncs] = self.clients.iter().map(|client| client.syncs).sum();
+        self.report[Counter::ClientTimeouts] =
+            self.clients.iter().map(|client| client.timeouts).sum();
     }
 
     fn hash_event(&mut self, what: u64) {
@@ -618,7 +620,7 @@ impl Cluster {
                 self.hosts[host].disk.set_capacity(None);
             }
 
-            self.report.log_failures += 1;
+            self.report[Counter::Exits] += 1;
             let power_cut = self.random.one_in(2).then(|| self.random.bits());
             self.stop_server(host, power_cut);
         }
@@ -737,9 +739,9 @@ impl Cluster {
         let events = std::mem::take(&mut member.events);
         let steps = std::mem::take(&mut member.peer_steps);
         let serves = member.is_serving;
-        self.report.snapshots += std::mem::take(&mut member.snapshots);
-        self.report.released_trees += std::mem::take(&mut member.released_trees);
-        self.report.diff_batches += std::mem::take(&mut member.diff_batches);
+        self.report[Counter::Snapshots] += std::mem::take(&mut member.snapshots);
+        self.report[Counter::ReleasedTrees] += std::mem::take(&mut member.released_trees);
+        self.report[Counter::DiffBatches] += std::mem::take(&mut member.diff_batches);
 
         self.note_disconnect_reasons(host, &events);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
@@ -815,7 +817,7 @@ impl Cluster {
             host.has_replaced_files = false;
         }
 
-        self.report.observer_master_syncs += usize::from(
+        self.report[Counter::ObserverMasterSyncs] += usize::from(
             matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
                 && self.uses_observer_master(host),
         );

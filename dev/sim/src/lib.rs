@@ -93,7 +93,7 @@ mod standalone;
 mod torn_checksum;
 mod trace;
 
-pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scaling, Scenario};
+pub use cluster::{Cluster, ClusterReport, Counter, FaultLog, Scaling, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
 pub use model::ClickHouseCounts;
 pub use random::Random;

@@ -278,7 +278,7 @@ impl Cluster {
                 if self.sockets.iter().filter(|socket| socket.host == host).count()
                     >= connection_limit(self.scenario.seed)
                 {
-                    self.report.rejected_connections += 1;
+                    self.report[Counter::RejectedConnections] += 1;
                     return client.connection_refused(now_ms);
                 }
 
@@ -588,9 +588,9 @@ impl Cluster {
                         if reason == Eviction::Unverifiable {
                             // The session has to live for a full timeout from now.
                             self.note_served(host, front, slot);
-                            self.report.throttled_disconnects += 1;
+                            self.report[Counter::ThrottledDisconnects] += 1;
                         } else {
-                            self.report.evictions += 1;
+                            self.report[Counter::Evictions] += 1;
                         }
                         self.close_from_server(host, front, slot);
                     }

@@ -36,13 +36,13 @@ impl Cluster {
             self.set_partitioned(other, lagging, true);
         }
         self.data_loss =
-            Some(DataLoss { host, lagging, until_step: self.report.steps + LAG_STEPS });
+            Some(DataLoss { host, lagging, until_step: self.report[Counter::Steps] + LAG_STEPS });
     }
 
     /// Once the third voter lags, rolls back the files of one member and stops the other.
     pub(super) fn continue_data_loss(&mut self) {
         let Some(DataLoss { host, lagging, until_step }) =
-            self.data_loss.filter(|loss| self.report.steps >= loss.until_step)
+            self.data_loss.filter(|loss| self.report[Counter::Steps] >= loss.until_step)
         else {
             return;
         };

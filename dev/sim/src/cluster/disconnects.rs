@@ -199,6 +199,6 @@ impl Cluster {
         };
 
         trace!("{host}: disconnects client {}: {reason}", socket.client);
-        self.report.disconnects += 1;
+        self.report[Counter::Disconnects] += 1;
     }
 }

@@ -31,7 +31,7 @@ impl Cluster {
 
             let host = random.below(self.hosts.len() as u64) as usize;
             if let Some(fault_log) = &self.fault_log {
-                let line = format!("step {}: {name}, member {host}", self.report.steps);
+                let line = format!("step {}: {name}, member {host}", self.report[Counter::Steps]);
                 fault_log.lock().expect("no holder panics").push((self.fault_count, line));
             }
             trace!("{host}: fault: {name}");
@@ -113,7 +113,7 @@ impl Cluster {
             FaultKind::FileReplacement => self.inject_file_fault(host, random),
             FaultKind::LeadershipTransfer => {
                 let to = random.one_in(2).then(|| sid_of(host));
-                self.last_transfer_step = self.report.steps;
+                self.last_transfer_step = self.report[Counter::Steps];
                 self.deliver_inputs(
                     host,
                     vec![Input::TransferLeadership { departure: AfterTransfer::Follow, to }],
@@ -138,7 +138,7 @@ impl Cluster {
                 .member
                 .as_ref()
                 .is_some_and(|member| member.tree().last_zxid().0 < self.oracle.max_seen_zxid);
-            if is_behind || self.report.steps >= host.isolated_until_step {
+            if is_behind || self.report[Counter::Steps] >= host.isolated_until_step {
                 self.hosts[at].paused_until_ms = 0;
             } else if self.oracle.is_last_leader(at) {
                 // Long enough to be noticed.
@@ -165,7 +165,7 @@ impl Cluster {
 
         trace!("{host}: cut off");
         self.hosts[host].paused_until_ms = u64::MAX;
-        self.hosts[host].isolated_until_step = self.report.steps + 800;
+        self.hosts[host].isolated_until_step = self.report[Counter::Steps] + 800;
         self.hosts[host].is_isolated_leader = true;
     }
 
@@ -266,7 +266,7 @@ impl Cluster {
         };
 
         self.oracle.note_recreated(host);
-        self.report.recreated_servers += 1;
+        self.report[Counter::RecreatedServers] += 1;
     }
 
     pub(super) fn toggle_partition(&mut self, from: usize, random: &mut Random) {

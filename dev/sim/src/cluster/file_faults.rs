@@ -197,9 +197,9 @@ impl Cluster {
         host_state.has_lost_data = true;
         host_state.has_foreign_files = fault == FileFault::Foreign;
         host_state.has_replaced_files = true;
-        host_state.wipe_at_step = self.report.steps + 600;
+        host_state.wipe_at_step = self.report[Counter::Steps] + 600;
         self.oracle.note_files_replaced(host);
-        self.report.file_replacements += 1;
+        self.report[Counter::FileReplacements] += 1;
         true
     }
 
@@ -312,7 +312,7 @@ impl Cluster {
 
         for host in 0..self.hosts.len() {
             if self.hosts[host].has_foreign_files
-                && self.report.steps >= self.hosts[host].wipe_at_step
+                && self.report[Counter::Steps] >= self.hosts[host].wipe_at_step
             {
                 self.stop_server(host, None);
                 self.wipe_data(host);

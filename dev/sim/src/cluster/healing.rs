@@ -269,8 +269,9 @@ impl Cluster {
         }
 
         self.report.clickhouse_cases = model.clickhouse_cases;
-        self.report.reads = clients.iter().map(|observations| observations.reads.len()).sum();
-        self.report.checked_watches = clients
+        self.report[Counter::Reads] =
+            clients.iter().map(|observations| observations.reads.len()).sum();
+        self.report[Counter::CheckedWatches] = clients
             .iter()
             .map(|observations| observations.watches.len() + observations.persistent_watches.len())
             .sum();

@@ -94,7 +94,7 @@ impl Cluster {
                 self.hosts[host].has_lost_data = true;
                 self.hosts[host].has_replaced_files = true;
                 self.oracle.note_files_replaced(host);
-                self.report.file_replacements += 1;
+                self.report[Counter::FileReplacements] += 1;
             }
 
             if std::mem::take(&mut self.hosts[host].runs_java_next) {
@@ -152,7 +152,7 @@ impl Cluster {
                     }
 
                     self.hosts[host].oracle_answer = None;
-                    self.report.starts += 1;
+                    self.report[Counter::Starts] += 1;
                     self.process_outputs(host);
                     self.read_oracle(host);
                     self.open_election_links(host);
@@ -219,7 +219,7 @@ impl Cluster {
 
     /// Lets an operator empty the directory, as the message says. A leader fills it again.
     pub(super) fn wipe_data(&mut self, host: usize) {
-        self.report.refused_starts += 1;
+        self.report[Counter::Wipes] += 1;
         // The directory with zoo.cfg stays.
         let disk = layout::empty_disk(has_separate_logs(self.scenario.seed));
         ConfigFiles::copy(&self.hosts[host].disk, &disk);

@@ -315,7 +315,7 @@ impl Cluster {
 
     /// Sends a learner what it lacks from the files of its leader.
     fn catch_up(&mut self, host: usize, link: LinkId, job: &SyncJob) {
-        self.report.reloads.diff_requests += usize::from(job.wants_diff);
+        self.report[Counter::DiffRequests] += usize::from(job.wants_diff);
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
 
@@ -351,9 +351,9 @@ impl Cluster {
 
     pub(super) fn count_sync(&mut self, plan: SyncPlan) {
         match plan {
-            SyncPlan::Diff { .. } => self.report.diffs += 1,
-            SyncPlan::Trunc { .. } => self.report.truncs += 1,
-            SyncPlan::Snap => self.report.snaps += 1,
+            SyncPlan::Diff { .. } => self.report[Counter::Diffs] += 1,
+            SyncPlan::Trunc { .. } => self.report[Counter::Truncs] += 1,
+            SyncPlan::Snap => self.report[Counter::Snaps] += 1,
         }
     }
 

@@ -73,6 +73,23 @@ impl Experiment {
         Self::RepeatedTransfers,
         Self::SlowLinks,
     ];
+
+    fn counter(self) -> Counter {
+        match self {
+            Self::Pause => Counter::QuietPauses,
+            Self::PauseAll => Counter::QuietPausesOfAll,
+            Self::BadLink => Counter::QuietBadLinks,
+            Self::SilentLeader => Counter::QuietSilentLeaders,
+            Self::Transfer => Counter::QuietTransfers,
+            Self::Partition => Counter::QuietPartitions,
+            Self::HeavyWrite => Counter::QuietHeavyWrites,
+            Self::Outage => Counter::QuietOutages,
+            Self::RecurringPauses => Counter::QuietRecurringPauses,
+            Self::BlockedPort => Counter::QuietBlockedPorts,
+            Self::RepeatedTransfers => Counter::QuietRepeatedTransfers,
+            Self::SlowLinks => Counter::QuietSlowLinks,
+        }
+    }
 }
 
 impl Cluster {
@@ -98,7 +115,7 @@ impl Cluster {
         }
 
         let version = self.oracle.config().version;
-        if self.last_transfer_step + TRANSFER_STEPS > self.report.steps {
+        if self.last_transfer_step + TRANSFER_STEPS > self.report[Counter::Steps] {
             // The requested successor may not have asked for the leadership yet.
             self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
             leader = self.stable_leader().ok_or(Aborted)?;
@@ -137,7 +154,7 @@ impl Cluster {
         }
 
         trace!("quiet time: {experiment:?}, {leader} leads");
-        self.report.experiments[experiment as usize] += 1;
+        self.report[experiment.counter()] += 1;
         self.check_experiment(experiment, leader, random)?;
 
         // These two leave no fault behind.

@@ -16,7 +16,8 @@ const ELECTIONS_MS: u64 = 5000;
 impl Cluster {
     /// Now and then measures the recovery from the fault that has just occurred.
     pub(super) fn sample_recovery(&mut self, random: &mut Random) {
-        let steps = self.report.steps - std::mem::replace(&mut self.fault_step, self.report.steps);
+        let steps = self.report[Counter::Steps]
+            - std::mem::replace(&mut self.fault_step, self.report[Counter::Steps]);
         // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
         // cause one election after the other under load.
         let is_measurable = self.oracle_voter.is_none() && self.options.last_counter == u32::MAX;
@@ -40,7 +41,7 @@ impl Cluster {
 
         trace!("recovery within {bound_ms} ms from {}", self.now.mono_ms);
         let outcome = self.await_commits(bound_ms, INTERVAL_MS, "a fault");
-        self.report.recoveries += usize::from(outcome.is_ok());
+        self.report[Counter::Recoveries] += usize::from(outcome.is_ok());
     }
 
     /// Runs under load until a leader with working links to a quorum has committed all that it had

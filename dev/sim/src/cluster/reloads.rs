@@ -82,7 +82,7 @@ impl Cluster {
                 Some(Reload::Draining { until_step }) if self.is_running(host) => {
                     // Sometimes the log is left behind, so that the files lack what clients saw.
                     let skips_log_flush = self.reload_random.one_in(200);
-                    if self.is_healing || self.report.steps >= until_step {
+                    if self.is_healing || self.report[Counter::Steps] >= until_step {
                         self.abort_reload(host);
                     } else if self.reload_random.one_in(4) && self.try_exec(host, skips_log_flush) {
                         let longest_ms =
@@ -93,7 +93,7 @@ impl Cluster {
                 }
                 Some(Reload::Loading(_)) if !self.is_healing && self.reload_random.one_in(1500) => {
                     let power_cut = self.reload_random.one_in(2).then(|| self.reload_random.bits());
-                    self.report.reloads.crashed += 1;
+                    self.report[Counter::CrashedReloads] += 1;
                     self.stop_server(host, power_cut);
                 }
                 Some(Reload::Loading(_)) => self.enforce_deadlines(host),
@@ -112,7 +112,7 @@ impl Cluster {
     fn transfer_before_reload(&mut self, host: usize) {
         let member = self.hosts[host].member.as_ref();
         if member.is_some_and(|member| member.peer().can_transfer_leadership(None)) {
-            self.last_transfer_step = self.report.steps;
+            self.last_transfer_step = self.report[Counter::Steps];
             self.deliver_inputs(
                 host,
                 vec![Input::TransferLeadership { departure: AfterTransfer::Follow, to: None }],
@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     fn begin_reload(&mut self, host: usize) {
-        let until_step = self.report.steps + TIMEOUT_STEPS;
+        let until_step = self.report[Counter::Steps] + TIMEOUT_STEPS;
         if let Host { member: Some(member), reload: reload @ None, .. } = &mut self.hosts[host] {
             trace!("{host}: comes to rest");
             member.reactors().quiesce(true);
@@ -135,7 +135,7 @@ impl Cluster {
         if let Some(member) = &mut self.hosts[host].member {
             member.reactors().quiesce(false);
         }
-        self.report.reloads.refused += 1;
+        self.report[Counter::RefusedReloads] += 1;
     }
 
     /// Ends the old process if it can be exported. Returns whether it could.
@@ -186,7 +186,7 @@ impl Cluster {
 
         let due = handoff.deadlines.iter().filter(|(_, deadline_ms)| *deadline_ms <= now_ms);
         for (front, slot) in due.map(|(place, _)| *place).collect::<Vec<_>>() {
-            self.report.reloads.missed_deadlines +=
+            self.report[Counter::MissedDeadlines] +=
                 usize::from(self.socket_slots(host).contains(&(front, slot)));
             self.close_from_server(host, front, slot);
         }
@@ -241,12 +241,13 @@ impl Cluster {
         self.move_sockets(host, &moves);
 
         let has_session = |(.., it): &&(_, _, &Connection)| it.session != SessionId::NONE;
-        let counts = &mut self.report.reloads;
-        counts.completed += 1;
-        counts.connections += moves.iter().filter(has_session).count();
-        counts.watches += moves.iter().map(|(.., it)| it.watches.len()).sum::<usize>();
+        let report = &mut self.report;
+        report[Counter::Reloads] += 1;
+        report[Counter::AdoptedConnections] += moves.iter().filter(has_session).count();
+        report[Counter::AdoptedWatches] +=
+            moves.iter().map(|(.., it)| it.watches.len()).sum::<usize>();
         let member = self.hosts[host].member.as_ref();
-        counts.with_unapplied_txns +=
+        report[Counter::ReloadsWithTail] +=
             usize::from(member.is_some_and(|it| it.peer().outstanding() > 0));
     }
 }
@@ -256,7 +257,7 @@ impl Cluster {
     /// Reloads one member after the other under load. None of its clients is disconnected, and all
     /// of them hear every change.
     pub(super) fn check_rolling_reload(&mut self, random: &mut Random) -> Result<(), Aborted> {
-        self.report.reloads.rounds += 1;
+        self.report[Counter::QuietReloads] += 1;
         let mut idle_clients = self.connect_idle_clients(random)?;
         if random.one_in(3) {
             return self.check_reload_in_partition(&idle_clients, random);
@@ -271,7 +272,7 @@ impl Cluster {
             let mut watched: Vec<IdleClient> =
                 idle_clients.iter().filter(is_watched).copied().collect();
             self.reload_under_load(host, random, &mut watched)?;
-            self.report.reloads.undisturbed_clients += watched.len();
+            self.report[Counter::UndisturbedClients] += watched.len();
         }
 
         self.await_answers()?;

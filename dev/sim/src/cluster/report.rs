@@ -4,256 +4,173 @@ use crate::faults::FaultKind;
 use crate::member::Member;
 use crate::model::ClickHouseCounts;
 use std::collections::BTreeMap;
+use std::ops::{AddAssign, Index, IndexMut};
 
-/// The statistics of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Defines [`Counter`] from rows of a name, a minimum and a label.
+macro_rules! counters {
+    ($($name:ident $min:literal $label:literal,)*) => {
+        /// Something that runs count.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Counter {
+            $(#[doc = $label] $name,)*
+        }
+
+        impl Counter {
+            /// Each counter with its label, and the sum below which CI's seeds reach a situation
+            /// too seldom to test it.
+            pub const ALL: &[(Self, &str, usize)] = &[$((Self::$name, $label, $min),)*];
+        }
+    };
+}
+
+counters! {
+    SimulatedMs 0 "simulated ms",
+    Steps 0 "steps",
+    Starts 0 "starts",
+    Snapshots 0 "snapshots",
+    Leaders 0 "established leaders",
+    Learners 0 "synchronised learners",
+    ObserverMasterSyncs 90 "observers synchronised by followers",
+    Diffs 400 "from files: DIFF",
+    Truncs 5 "from files: TRUNC",
+    Snaps 700 "from files: SNAP",
+    ReleasedTrees 50 "trees freed before a load",
+    DiffBatches 50 "batches applied before UPTODATE",
+    Reconfigurations 500 "committed configurations",
+    RecreatedServers 100 "removed servers that were recreated",
+    FileReplacements 0 "members whose files were replaced",
+    Wipes 0 "wiped members",
+    Exits 0 "exits after a fault",
+    Recoveries 100 "timed recoveries",
+
+    Acknowledged 0 "acknowledged writes",
+    HierarchicalWrites 2_000 "writes decided by groups",
+    Reads 2_000 "reads compared",
+    ReadsAfterWrites 0 "reads after own writes",
+    ReadOnlyReplies 300 "responses in read-only mode",
+    Syncs 3_000 "syncs",
+    CheckedWatches 500 "watches compared",
+    WatchEvents 1 "watch events",
+    Expiries 1_000 "expiries of sessions that had a connection",
+    ClientTimeouts 21 "client timeouts",
+    RejectedConnections 100 "connections over the limit",
+    KeptConnections 0 "connections kept over an election",
+    ResubmittedRequests 0 "resubmitted requests",
+    DelayedRequests 1_000 "requests that waited for their turn",
+    Disconnects 1_000 "permitted disconnects",
+    Evictions 5 "disconnects for memory",
+    ThrottledDisconnects 1 "disconnects under rate limits",
+
+    Reloads 120 "reloads",
+    ReloadsWithTail 15 "reloads with unapplied transactions",
+    DiffRequests 10 "reloads that asked for a long DIFF",
+    RefusedReloads 15 "refused reloads",
+    CrashedReloads 8 "crashes in a reload",
+    AdoptedConnections 60 "adopted connections",
+    AdoptedWatches 20 "adopted watches",
+    MissedDeadlines 7 "connections closed while loading",
+
+    QuietPauses 0 "quiet phase: pauses",
+    QuietPausesOfAll 0 "quiet phase: pauses of all members",
+    QuietBadLinks 0 "quiet phase: bad links",
+    QuietSilentLeaders 0 "quiet phase: silent leaders",
+    QuietTransfers 0 "quiet phase: leadership transfers",
+    QuietPartitions 20 "quiet phase: partitions",
+    QuietHeavyWrites 10 "quiet phase: heavy writes",
+    QuietOutages 10 "quiet phase: short outages",
+    QuietRecurringPauses 10 "quiet phase: recurring pauses",
+    QuietBlockedPorts 10 "quiet phase: blocked ports",
+    QuietRepeatedTransfers 10 "quiet phase: repeated transfers",
+    QuietSlowLinks 10 "quiet phase: slow links",
+    QuietReloads 0 "quiet phase: rolling reloads",
+    UndisturbedClients 15 "quiet phase: clients that noticed no reload",
+}
+
+/// The statistics of a run, or their sum over several runs. Index it with a [`Counter`].
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterReport {
-    pub steps: usize,
-    pub virtual_ms: u64,
-    pub acknowledged: usize,
-    /// Writes that groups and weights have decided.
-    pub hierarchical_writes: usize,
-    /// Committed configurations.
-    pub reconfigurations: usize,
-    /// Servers that were emptied after they had left.
-    pub recreated_servers: usize,
-    /// The seeds of runs that have ended without a leader, because of the known limit of
-    /// reconfigurations.
-    pub stuck_seeds: Vec<u64>,
-    /// Members whose files were replaced.
-    pub file_replacements: usize,
-    pub leaders_established: usize,
-    pub learners_synced: usize,
-    /// Observers that have caught up with a follower.
-    pub observer_master_syncs: usize,
-    pub starts: usize,
+    counts: [usize; Counter::ALL.len()],
     /// Faults by kind.
     pub faults: [usize; FaultKind::COUNT],
-    pub log_failures: usize,
-    /// Members that have refused to start on a corrupt directory.
-    pub refused_starts: usize,
     /// Power cuts by what the member was doing, and by the next operation of its disk.
     pub power_cuts_by_phase: BTreeMap<String, usize>,
-    pub snapshots: usize,
-    pub diffs: usize,
-    pub truncs: usize,
-    pub snaps: usize,
-    /// Trees that were freed before a load, and batches that were applied before UPTODATE.
-    pub released_trees: usize,
-    pub diff_batches: usize,
-    /// Events of watches.
-    pub watch_events: usize,
-    /// Reads and watches that were compared with the history.
-    pub reads: usize,
-    pub checked_watches: usize,
     /// The cases of ClickHouse Keeper's dialect that were compared with the model.
     pub clickhouse_cases: ClickHouseCounts,
-    /// Answered syncs, and connections that a client has closed because nothing came in.
-    pub syncs: usize,
-    pub client_timeouts: usize,
-    /// Clients that a server has rejected since it had too many connections.
-    pub rejected_connections: usize,
-    /// Reads that had to show a write of their session.
-    pub reads_after_writes: usize,
-    /// Answers of members without a leader.
-    pub read_only_replies: usize,
-    /// Connections that were kept when a role had ended, and requests that were resubmitted to
-    /// another leader.
-    pub kept_connections: usize,
-    pub resubmitted_requests: usize,
-    /// Requests that have waited for their turn in a core.
-    pub delayed_requests: usize,
-    /// The experiments of the quiet phase, counted by kind.
-    pub experiments: [usize; 12],
-    /// Recoveries from faults whose time was checked.
-    pub recoveries: usize,
-    /// Connections that servers have closed, each for a permitted reason.
-    pub disconnects: usize,
-    /// Connections that were closed for the memory budget.
-    pub evictions: usize,
-    /// Throttled connections that were closed to find out whether their clients are alive.
-    pub throttled_disconnects: usize,
-    /// Expiries at which it was checked that the client had been disconnected.
-    pub expiries: usize,
-    pub reloads: ReloadCounts,
+    /// The seeds of runs that have ended without a leader for a documented reason.
+    pub stuck_seeds: Vec<u64>,
     /// A hash of everything that has happened. Two runs of one seed have the same.
     pub trace: u64,
 }
 
-/// The reloads of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReloadCounts {
-    /// New processes that have started with a state.
-    pub completed: usize,
-    /// Those of them whose log continued behind the tree.
-    pub with_unapplied_txns: usize,
-    /// Catch-ups from the files in which the leader knew that it should avoid a snapshot.
-    pub diff_requests: usize,
-    /// Members that have not quiesced, and continued.
-    pub refused: usize,
-    /// New processes that have crashed while they loaded.
-    pub crashed: usize,
-    /// Adopted connections with a session, and their watched paths.
-    pub connections: usize,
-    pub watches: usize,
-    /// Connections whose deadline has passed while the new process loaded.
-    pub missed_deadlines: usize,
-    /// Experiments in the quiet phase, and clients that were seen to notice nothing in them.
-    pub rounds: usize,
-    pub undisturbed_clients: usize,
-}
-
-impl std::ops::AddAssign for ReloadCounts {
-    fn add_assign(&mut self, other: Self) {
-        self.completed += other.completed;
-        self.with_unapplied_txns += other.with_unapplied_txns;
-        self.diff_requests += other.diff_requests;
-        self.refused += other.refused;
-        self.crashed += other.crashed;
-        self.connections += other.connections;
-        self.watches += other.watches;
-        self.missed_deadlines += other.missed_deadlines;
-        self.rounds += other.rounds;
-        self.undisturbed_clients += other.undisturbed_clients;
-    }
-}
-
-impl std::ops::AddAssign for ClusterReport {
-    fn add_assign(&mut self, other: Self) {
-        self.steps += other.steps;
-        self.virtual_ms += other.virtual_ms;
-        self.acknowledged += other.acknowledged;
-        self.hierarchical_writes += other.hierarchical_writes;
-        self.reconfigurations += other.reconfigurations;
-        self.recreated_servers += other.recreated_servers;
-        self.stuck_seeds.extend(other.stuck_seeds);
-        self.file_replacements += other.file_replacements;
-        self.leaders_established += other.leaders_established;
-        self.learners_synced += other.learners_synced;
-        self.observer_master_syncs += other.observer_master_syncs;
-        self.starts += other.starts;
-        for (sum, more) in self.faults.iter_mut().zip(other.faults) {
-            *sum += more;
-        }
-        self.log_failures += other.log_failures;
-        self.refused_starts += other.refused_starts;
-        for (phase, count) in other.power_cuts_by_phase {
-            *self.power_cuts_by_phase.entry(phase).or_default() += count;
-        }
-        self.snapshots += other.snapshots;
-        self.diffs += other.diffs;
-        self.truncs += other.truncs;
-        self.snaps += other.snaps;
-        self.released_trees += other.released_trees;
-        self.diff_batches += other.diff_batches;
-        self.watch_events += other.watch_events;
-        self.reads += other.reads;
-        self.checked_watches += other.checked_watches;
-        self.clickhouse_cases += other.clickhouse_cases;
-        self.syncs += other.syncs;
-        self.client_timeouts += other.client_timeouts;
-        self.rejected_connections += other.rejected_connections;
-        self.reads_after_writes += other.reads_after_writes;
-        self.read_only_replies += other.read_only_replies;
-        self.kept_connections += other.kept_connections;
-        self.resubmitted_requests += other.resubmitted_requests;
-        self.delayed_requests += other.delayed_requests;
-        self.expiries += other.expiries;
-        self.reloads += other.reloads;
-        self.recoveries += other.recoveries;
-        self.disconnects += other.disconnects;
-        self.evictions += other.evictions;
-        self.throttled_disconnects += other.throttled_disconnects;
-        for (sum, more) in self.experiments.iter_mut().zip(other.experiments) {
-            *sum += more;
-        }
-        self.trace = self.trace.rotate_left(7) ^ other.trace;
-    }
-}
-
 impl ClusterReport {
+    /// Returns the labels and values of all statistics.
+    pub fn rows(&self) -> Vec<(String, usize)> {
+        let mut rows = Vec::new();
+        for (counter, label, _) in Counter::ALL {
+            rows.push(((*label).to_owned(), self[*counter]));
+        }
+        for (case, count) in self.clickhouse_cases.rows() {
+            rows.push((format!("dialect: {case}"), count));
+        }
+        for ((_, name, ..), count) in FaultKind::ALL.iter().zip(self.faults) {
+            rows.push((format!("fault: {name}"), count));
+        }
+        for (phase, count) in &self.power_cuts_by_phase {
+            rows.push((format!("power cut: {phase}"), *count));
+        }
+        rows
+    }
+
     /// Adds the counters of a member at its end.
     pub(super) fn add_member_counts(&mut self, member: &Member) {
         let (kept_connections, resubmitted_requests) = member.kept_and_resubmitted();
-        self.kept_connections += kept_connections as usize;
-        self.resubmitted_requests += resubmitted_requests as usize;
-        self.delayed_requests += member.delayed_requests() as usize;
+        self[Counter::KeptConnections] += kept_connections as usize;
+        self[Counter::ResubmittedRequests] += resubmitted_requests as usize;
+        self[Counter::DelayedRequests] += member.delayed_requests() as usize;
     }
+}
 
-    /// Returns the names and numbers for the report.
-    pub fn rows(&self) -> Vec<(String, u64)> {
-        let numbers = [
-            ("simulated ms", self.virtual_ms),
-            ("steps", self.steps as u64),
-            ("acknowledged writes", self.acknowledged as u64),
-            ("decided by groups", self.hierarchical_writes as u64),
-            ("reads compared", self.reads as u64),
-            ("watches compared", self.checked_watches as u64),
-            ("events", self.watch_events as u64),
-            ("trees released", self.released_trees as u64),
-            ("DIFF batches", self.diff_batches as u64),
-            ("syncs", self.syncs as u64),
-            ("clients turned away", self.rejected_connections as u64),
-            ("reads behind own writes", self.reads_after_writes as u64),
-            ("answers without a leader", self.read_only_replies as u64),
-            ("connections kept", self.kept_connections as u64),
-            ("requests handed on", self.resubmitted_requests as u64),
-            ("requests that waited for their turn", self.delayed_requests as u64),
-            ("quiet: pauses", self.experiments[0] as u64),
-            ("quiet: standstills", self.experiments[1] as u64),
-            ("quiet: bad links", self.experiments[2] as u64),
-            ("quiet: silent leaders", self.experiments[3] as u64),
-            ("quiet: hand-overs", self.experiments[4] as u64),
-            ("quiet: partitions", self.experiments[5] as u64),
-            ("quiet: heavy writes", self.experiments[6] as u64),
-            ("quiet: short outages", self.experiments[7] as u64),
-            ("quiet: recurring pauses", self.experiments[8] as u64),
-            ("quiet: blocked ports", self.experiments[9] as u64),
-            ("quiet: repeated transfers", self.experiments[10] as u64),
-            ("quiet: slow links", self.experiments[11] as u64),
-            ("timed recoveries", self.recoveries as u64),
-            ("permitted disconnects", self.disconnects as u64),
-            ("disconnects for memory", self.evictions as u64),
-            ("disconnects under rate limits", self.throttled_disconnects as u64),
-            ("quiet: reloads", self.reloads.rounds as u64),
-            ("quiet: clients that noticed no reload", self.reloads.undisturbed_clients as u64),
-            ("reloads", self.reloads.completed as u64),
-            ("reloads with a tail", self.reloads.with_unapplied_txns as u64),
-            ("reloads that asked for a long DIFF", self.reloads.diff_requests as u64),
-            ("reloads refused", self.reloads.refused as u64),
-            ("crashes in a reload", self.reloads.crashed as u64),
-            ("connections adopted", self.reloads.connections as u64),
-            ("watches adopted", self.reloads.watches as u64),
-            ("connections closed while loading", self.reloads.missed_deadlines as u64),
-            ("expiries checked", self.expiries as u64),
-            ("configurations", self.reconfigurations as u64),
-            ("servers made new", self.recreated_servers as u64),
-            ("stuck in a change", self.stuck_seeds.len() as u64),
-            ("members given other files", self.file_replacements as u64),
-            ("leaders", self.leaders_established as u64),
-            ("learners", self.learners_synced as u64),
-            ("observers fed by followers", self.observer_master_syncs as u64),
-            ("starts", self.starts as u64),
-            ("snapshots", self.snapshots as u64),
-            ("from files: DIFF", self.diffs as u64),
-            ("from files: TRUNC", self.truncs as u64),
-            ("from files: SNAP", self.snaps as u64),
-            ("failed logs", self.log_failures as u64),
-            ("refused to start", self.refused_starts as u64),
-        ];
+impl Default for ClusterReport {
+    fn default() -> Self {
+        Self {
+            counts: [0; Counter::ALL.len()],
+            faults: [0; FaultKind::COUNT],
+            power_cuts_by_phase: BTreeMap::new(),
+            clickhouse_cases: ClickHouseCounts::default(),
+            stuck_seeds: Vec::new(),
+            trace: 0,
+        }
+    }
+}
 
-        let numbers = numbers.map(|(name, number)| (name.to_owned(), number));
-        let faults = FaultKind::ALL
-            .iter()
-            .zip(self.faults)
-            .map(|((_, name, ..), count)| ((*name).to_owned(), count as u64));
-        let phases = self
-            .power_cuts_by_phase
-            .iter()
-            .map(|(phase, count)| (format!("power gone: {phase}"), *count as u64));
-        let clickhouse_cases =
-            self.clickhouse_cases.rows().map(|(case, n)| (format!("dialect: {case}"), n as u64));
+impl Index<Counter> for ClusterReport {
+    type Output = usize;
 
-        numbers.into_iter().chain(clickhouse_cases).chain(faults).chain(phases).collect()
+    fn index(&self, counter: Counter) -> &usize {
+        &self.counts[counter as usize]
+    }
+}
+
+impl IndexMut<Counter> for ClusterReport {
+    fn index_mut(&mut self, counter: Counter) -> &mut usize {
+        &mut self.counts[counter as usize]
+    }
+}
+
+impl AddAssign for ClusterReport {
+    fn add_assign(&mut self, other: Self) {
+        for (sum, count) in self.counts.iter_mut().zip(other.counts) {
+            *sum += count;
+        }
+        for (sum, count) in self.faults.iter_mut().zip(other.faults) {
+            *sum += count;
+        }
+        for (phase, count) in other.power_cuts_by_phase {
+            *self.power_cuts_by_phase.entry(phase).or_default() += count;
+        }
+
+        self.clickhouse_cases += other.clickhouse_cases;
+        self.stuck_seeds.extend(other.stuck_seeds);
+        self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
 }

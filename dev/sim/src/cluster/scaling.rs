@@ -268,7 +268,7 @@ impl Scaling {
                 self.cluster.hosts[host].restart_at_ms = u64::MAX;
             }
         }
-        self.cluster.report.steps += 1;
+        self.cluster.report[Counter::Steps] += 1;
         self.cluster.step();
     }
 
@@ -325,7 +325,7 @@ impl Scaling {
             Action::Idle | Action::Retry => {}
             Action::Poll { .. } => panic!("pod {host} polls again instead of using the answers"),
             Action::Transfer(to) => {
-                cluster.last_transfer_step = cluster.report.steps;
+                cluster.last_transfer_step = cluster.report[Counter::Steps];
                 let transfer =
                     Input::TransferLeadership { departure: AfterTransfer::Follow, to: Some(to) };
                 cluster.deliver_inputs(host, vec![transfer]);

@@ -76,7 +76,7 @@ impl Cluster {
             client,
             host,
             destination,
-            until_step: self.report.steps + TIMEOUT_STEPS,
+            until_step: self.report[Counter::Steps] + TIMEOUT_STEPS,
         });
     }
 
@@ -110,7 +110,7 @@ impl Cluster {
         let is_done = is_up
             && self.clients[client].has_been_answered
             && (destination == Destination::SameServer || self.client_hosts[client] != host);
-        if !is_done && self.report.steps < until_step && !self.is_healing {
+        if !is_done && self.report[Counter::Steps] < until_step && !self.is_healing {
             return;
         }
 

@@ -5,7 +5,7 @@
 //! `OXKEEPER_SEEDS` their number in the long run. A failure names its seed;
 //! `oxkeeper-sim --from SEED --seeds 1` repeats and shrinks it.
 
-use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport, FaultKind, Scenario};
+use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport, Counter, FaultKind, Scenario};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -71,7 +71,7 @@ fn run_seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterRep
 #[test]
 fn writes_are_acknowledged_without_faults() {
     let sum = run_seeds(1, 10, Some(ClusterFaults::default()));
-    assert!(sum.acknowledged > 1_000, "{sum:?}");
+    assert!(sum[Counter::Acknowledged] > 1_000, "{sum:?}");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn power_cuts_during_and_after_repairs_lose_nothing() {
 #[test]
 fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
     assert_eq!(
-        run_seeds(83_287, 1, None).reloads.completed,
+        run_seeds(83_287, 1, None)[Counter::Reloads],
         0,
         "a reload would make it another run"
     );
@@ -110,7 +110,7 @@ fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
 /// Three paths between five servers are broken, and only some servers avoid the best candidate.
 #[test]
 fn election_succeeds_in_a_partial_partition() {
-    assert!(run_seeds(3961, 1, None).recoveries > 0);
+    assert!(run_seeds(3961, 1, None)[Counter::Recoveries] > 0);
 }
 
 /// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
@@ -118,7 +118,7 @@ fn election_succeeds_in_a_partial_partition() {
 #[test]
 fn removed_log_is_detected_after_a_new_epoch() {
     assert_eq!(
-        run_seeds(89_099, 1, None).reloads.completed,
+        run_seeds(89_099, 1, None)[Counter::Reloads],
         0,
         "a reload would make it another run"
     );
@@ -137,49 +137,11 @@ fn long_run_keeps_invariants_and_covers_rare_cases() {
         let count = sum.power_cuts_by_phase.get(*phase).copied().unwrap_or(0);
         assert!(count >= *min, "power cuts at {phase}: {count}, and at least {min} are wanted");
     }
-    for (what, count, min) in
-        [("DIFF", sum.diffs, 400), ("TRUNC", sum.truncs, 5), ("SNAP", sum.snaps, 700)]
-    {
-        assert!(count >= min, "{what} from files: {count}, and at least {min} are wanted");
+    for (counter, label, min) in Counter::ALL {
+        let count = sum[*counter];
+        assert!(count >= *min, "{label}: {count}, and at least {min} are wanted");
     }
     assert!(sum.faults.iter().all(|count| *count > 500), "{:?}", sum.faults);
-    for (what, count, min) in [
-        ("writes that groups decide", sum.hierarchical_writes, 2_000),
-        ("observers fed by followers", sum.observer_master_syncs, 90),
-        ("configurations", sum.reconfigurations, 500),
-        ("servers made new", sum.recreated_servers, 100),
-        ("reads", sum.reads, 2_000),
-        ("watches", sum.checked_watches, 500),
-        ("trees released", sum.released_trees, 50),
-        ("DIFF batches", sum.diff_batches, 50),
-        ("syncs", sum.syncs, 3_000),
-        ("answers without a leader", sum.read_only_replies, 300),
-        ("expiries of sessions that had a connection", sum.expiries, 1_000),
-        ("partitions in the quiet time", sum.experiments[5], 20),
-        ("heavy writes in the quiet time", sum.experiments[6], 10),
-        ("short outages in the quiet time", sum.experiments[7], 10),
-        ("recurring pauses in the quiet time", sum.experiments[8], 10),
-        ("blocked ports in the quiet time", sum.experiments[9], 10),
-        ("repeated transfers in the quiet time", sum.experiments[10], 10),
-        ("slow links in the quiet time", sum.experiments[11], 10),
-        ("timed recoveries", sum.recoveries, 100),
-        ("permitted disconnects", sum.disconnects, 1_000),
-        ("disconnects for memory", sum.evictions, 5),
-        ("disconnects under rate limits", sum.throttled_disconnects, 1),
-        ("clients turned away", sum.rejected_connections, 100),
-        ("requests that waited for their turn", sum.delayed_requests, 1_000),
-        ("reloads", sum.reloads.completed, 120),
-        ("reloads with a tail", sum.reloads.with_unapplied_txns, 15),
-        ("reloads that asked for a long DIFF", sum.reloads.diff_requests, 10),
-        ("reloads refused", sum.reloads.refused, 15),
-        ("crashes in a reload", sum.reloads.crashed, 8),
-        ("connections adopted", sum.reloads.connections, 60),
-        ("watches adopted", sum.reloads.watches, 20),
-        ("connections closed while loading", sum.reloads.missed_deadlines, 7),
-        ("clients that noticed no reload in the quiet time", sum.reloads.undisturbed_clients, 15),
-    ] {
-        assert!(count >= min, "{what}: {count}, and at least {min} are wanted");
-    }
     for (case, count) in sum.clickhouse_cases.rows() {
         assert!(count >= 8, "{case}: {count} in ClickHouse Keeper's dialect, and 8 are wanted");
     }
@@ -188,8 +150,6 @@ fn long_run_keeps_invariants_and_covers_rare_cases() {
         "runs that ended in the middle of a change of the ensemble: {:?}",
         sum.stuck_seeds
     );
-    // Clients that never moved, waited or were told would prove nothing of the client.
-    assert!(sum.watch_events > 0 && sum.client_timeouts > 20, "{sum:?}");
 }
 
 #[test]
