@@ -300,6 +300,11 @@ impl Client {
         !self.pending.is_empty()
     }
 
+    /// Returns whether it has sent `closeSession`, which [`Self::is_waiting`] does not count.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.is_some()
+    }
+
     /// Takes frames from the server.
     ///
     /// # Panics

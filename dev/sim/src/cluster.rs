@@ -9,6 +9,7 @@ mod firewall;
 mod healing;
 mod idle_clients;
 mod initial_state;
+mod known_delays;
 mod latency;
 mod lifecycle;
 mod network;
@@ -130,6 +131,9 @@ struct Host {
     is_port_blocked: bool,
     /// Its connection attempts to such ports.
     pending_connects: Vec<(LinkId, Sid, LearnerPort)>,
+    /// The servers that it has tried to join without serving under them since, each with the time
+    /// of the last attempt.
+    unjoined: BTreeMap<Sid, u64>,
     contact: LeaderContact,
     /// The end and the beginning of a pause.
     paused_until_ms: u64,
@@ -187,6 +191,10 @@ struct Host {
 }
 
 impl Host {
+    fn is_serving(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.is_serving)
+    }
+
     fn new() -> Self {
         Self {
             disk: SimDisk::new(),
@@ -195,6 +203,7 @@ impl Host {
             listening_ports: Vec::new(),
             is_port_blocked: false,
             pending_connects: Vec::new(),
+            unjoined: BTreeMap::new(),
             contact: LeaderContact::default(),
             paused_until_ms: 0,
             paused_since_ms: None,
@@ -787,6 +796,9 @@ impl Cluster {
             let running_ms = self.running_ms(host);
             self.hosts[host].role_id = self.role_count;
             self.hosts[host].timeout_checker.restart(running_ms);
+
+            let upstream = self.hosts[host].member.as_ref().and_then(|it| it.peer().upstream());
+            self.hosts[host].unjoined.retain(|sid, _| Some(*sid) != upstream);
         }
         match event {
             Event::Installing(_) => self.hosts[host].is_installing_snapshot = true,

@@ -70,6 +70,8 @@ pub(crate) struct ClusterOracle {
     committed: BTreeMap<Zxid, Bytes>,
     /// The zxid before the first one.
     origin: Zxid,
+    /// The end of the backup with which the ensemble began, if it did.
+    pub restore_point: Option<Zxid>,
     /// The counter that no transaction reaches.
     last_counter: u32,
     /// The content of Java's snapshots by their last zxid: a log, and the zxid before it.
@@ -167,6 +169,7 @@ impl ClusterOracle {
             members: (0..members).map(|_| MemberState::default()).collect(),
             committed: BTreeMap::new(),
             origin,
+            restore_point: None,
             last_counter,
             java_snapshot_logs: BTreeMap::new(),
             digests: BTreeMap::new(),
@@ -309,6 +312,15 @@ impl ClusterOracle {
         self.max_seen_zxid = self.last_committed().0;
     }
 
+    /// Returns whether the first transaction that a member has logged after a restore was never
+    /// committed.
+    pub(crate) fn has_uncommitted_start_after_restore(&self, member: usize) -> bool {
+        let state = &self.members[member];
+        let point = self.restore_point.filter(|point| state.base <= *point);
+        let first = point.and_then(|point| state.log.range(point.next()..).next());
+        first.is_some_and(|(zxid, _)| !self.committed.contains_key(zxid))
+    }
+
     /// Returns whether a member has everything committed, durably.
     pub(crate) fn has_all_commits(&self, member: usize) -> bool {
         self.members[member].durable >= self.last_committed()
@@ -419,7 +431,17 @@ impl ClusterOracle {
     }
 
     fn truncated(&mut self, member: usize, to: Zxid) {
+        let is_observer = !self.config.is_voter(Sid(member as i64 + 1));
         let state = &mut self.members[member];
+
+        // As in ZooKeeper, an observer master that lags truncates an observer below its snapshot.
+        if self.has_observer_masters && is_observer && to < state.base && !state.has_replaced_files
+        {
+            let in_snapshot = self.committed.range(to.next()..=state.base);
+            state.log.extend(in_snapshot.map(|(zxid, payload)| (*zxid, payload.clone())));
+            state.base = to;
+        }
+
         state.durable = state.durable.min(to);
         let gone = state.log.split_off(&Zxid(to.0 + 1));
         state.truncated_txns = gone.clone();

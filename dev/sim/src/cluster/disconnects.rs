@@ -9,6 +9,8 @@ use oxkeeper_zab::ElectionCause;
 
 /// A server whose links were reset waits this long for a leader.
 const AFTER_RESET_MS: u64 = 1000;
+/// A reloaded server waits this long for a leader.
+const AFTER_RELOAD_MS: u64 = 5000;
 /// Fronts meet the deadlines of a lease early by up to this time.
 const EARLY_MS: u64 = 20;
 /// A role that ends with a lease of this age has ended in silence, and not by a reset.
@@ -30,6 +32,14 @@ pub(super) struct LeaderContact {
     lapse: (u64, u64),
     /// When it may release all clients, unless it finds a leader before.
     release_ms: Option<u64>,
+    /// When a reload started its process, until that serves.
+    reloaded_ms: Option<u64>,
+}
+
+impl LeaderContact {
+    pub(super) fn note_start(&mut self, now_ms: u64, is_reload: bool) {
+        self.reloaded_ms = is_reload.then_some(now_ms);
+    }
 }
 
 /// The reasons that permit closing one connection.
@@ -91,11 +101,16 @@ impl Cluster {
         let is_promoted = is_rejoining && contact.used_observer_master;
         if member.is_serving {
             contact.used_observer_master = peer.uses_observer_master();
+            contact.reloaded_ms = None;
         }
 
         let server_reasons = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
+            (
+                contact.reloaded_ms.is_some_and(|at_ms| now_ms >= at_ms + AFTER_RELOAD_MS),
+                "no leader after a reload",
+            ),
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (
@@ -120,8 +135,9 @@ impl Cluster {
             let DisconnectReason { reason, failed_leaders, has_large_request } =
                 &mut socket.disconnect;
             *has_large_request &= client.is_waiting();
+            let has_request = client.is_waiting() || client.is_closing();
             *failed_leaders =
-                if client.is_waiting() { *failed_leaders + usize::from(has_failed) } else { 0 };
+                if has_request { *failed_leaders + usize::from(has_failed) } else { 0 };
 
             let logged_ms = member.tree().session_timeout_ms(client.session);
             let timeout_ms = client.timeout_ms().min(logged_ms.map_or(u64::MAX, |ms| ms as u64));

@@ -1,6 +1,7 @@
 //! Clears all faults at the end of a run, and checks that the members make progress and converge.
 
 use super::*;
+use oxkeeper_zab::Obstacle;
 
 /// How long the ensemble has for a part of its recovery: enough for the longest notification
 /// interval and a few elections.
@@ -123,6 +124,7 @@ impl Cluster {
             if self.now.mono_ms >= operator_ms + OPERATOR_INTERVAL_MS {
                 operator_ms = self.now.mono_ms;
                 self.initialize_waiting_servers();
+                self.wipe_refused_members();
             }
 
             if is_done(self) {
@@ -187,6 +189,27 @@ impl Cluster {
             self.step();
         }
         false
+    }
+
+    /// Returns whether a member cannot join because it alone logged the first transaction after a
+    /// restore. It cannot be told from a member that missed a second restore of the same backup,
+    /// and has the only copy of acknowledged writes (`unrestored-data-is-kept`).
+    pub(super) fn is_refused_after_restore(&self, host: usize) -> bool {
+        let now_ms = self.local_now(host).mono_ms;
+        let obstacle = || self.hosts[host].member.as_ref()?.peer().waiting(now_ms)?.obstacle;
+        self.oracle.has_uncommitted_start_after_restore(host)
+            && matches!(obstacle(), Some(Obstacle::LeaderLacksCommits { .. }))
+    }
+
+    /// Lets an operator empty such members, as their log says.
+    fn wipe_refused_members(&mut self) {
+        for host in 0..self.hosts.len() {
+            if self.is_refused_after_restore(host) && self.has_quorum_without(host) {
+                self.report.note_excuse(Counter::RefusedAfterRestore);
+                self.stop_server(host, None);
+                self.wipe_data(host);
+            }
+        }
     }
 
     /// Lets an operator confirm new servers that wait for one whose history is gone (`initialize`),

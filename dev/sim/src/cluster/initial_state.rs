@@ -113,6 +113,7 @@ impl Cluster {
         }
 
         self.oracle.set_initial_history(earlier.committed, earlier.origin);
+        self.oracle.restore_point = Some(self.oracle.last_committed());
         self.is_growing = initial_state == InitialState::Grown;
         self.is_restored = initial_state == InitialState::RestoredWithOldEpochs;
     }

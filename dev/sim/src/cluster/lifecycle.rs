@@ -37,6 +37,7 @@ impl Cluster {
         self.hosts[host].paused_since_ms = None;
         self.hosts[host].listening_ports.clear();
         self.hosts[host].pending_connects.clear();
+        self.hosts[host].unjoined.clear();
         self.hosts[host].disk.crash();
         if let Some(seed) = power_cut {
             self.hosts[host].disk.power_cut(seed);
@@ -147,6 +148,7 @@ impl Cluster {
 
                     self.oracle.check_start(host, &recovery);
                     self.hosts[host].member = Some(member);
+                    self.hosts[host].contact.note_start(now.mono_ms, handoff.is_some());
                     if let Some(state) = &handoff {
                         self.finish_reload(host, state, &recovery.adopted);
                     }

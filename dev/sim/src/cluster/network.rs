@@ -275,6 +275,10 @@ impl Cluster {
     }
 
     fn dial(&mut self, host: usize, link: LinkId, leader: Sid, port: LearnerPort) {
+        if !self.hosts[host].is_serving() {
+            self.hosts[host].unjoined.insert(leader, self.now.mono_ms);
+        }
+
         let to = leader.0 as usize - 1;
         if self.hosts[to].is_port_blocked {
             return self.hosts[host].pending_connects.push((link, leader, port));

@@ -4,6 +4,7 @@
 //! faults, of any kind, the run therefore changes to fair scheduling. Nothing is repaired: the
 //! fault and all earlier ones stay as they are.
 
+use super::known_delays::KnownDelays;
 use super::quiet_phase::Aborted;
 use super::*;
 
@@ -53,6 +54,7 @@ impl Cluster {
         cause: &str,
     ) -> Result<usize, Aborted> {
         let mut limit_ms = self.now.mono_ms + bound_ms;
+        let mut delays = KnownDelays::new(self);
         let mut awaited = None;
         while self.has_connected_quorum() {
             self.submit_writes();
@@ -67,8 +69,19 @@ impl Cluster {
                 None => awaited = None,
             }
 
+            // The experiments of the quiet phase have one fault each, and no excuse.
+            let is_overdue = self.now.mono_ms >= limit_ms;
+            if !self.is_healing {
+                delays.observe(self, is_overdue);
+            }
+            let mut extra_ms = 0;
+            if is_overdue && let Some((delay, ms)) = delays.longest() {
+                self.report.note_excuse(delay);
+                extra_ms = ms;
+            }
+
             assert!(
-                self.now.mono_ms < limit_ms,
+                self.now.mono_ms < limit_ms + extra_ms,
                 "seed {}: a connected quorum commits nothing {bound_ms} ms after {cause}: {}; cut \
                  {:?}",
                 self.scenario.seed,
@@ -135,7 +148,7 @@ impl Cluster {
         hosts().flat_map(|a| (0..a).map(move |b| (a, b))).filter(is_broken).count() as u64
     }
 
-    fn are_connected(&self, a: usize, b: usize) -> bool {
+    pub(super) fn are_connected(&self, a: usize, b: usize) -> bool {
         !self.is_partitioned(a, b) && !self.is_partitioned(b, a)
     }
 
@@ -172,6 +185,8 @@ impl Cluster {
                 && is_quorum_of(config, |sid| set & 1 << (sid.0 - 1) != 0)
         };
 
-        !self.hosts.iter().any(may_block) && (1..1 << self.hosts.len()).any(is_quorum)
+        !self.hosts.iter().any(may_block)
+            && !(0..self.hosts.len()).any(|host| self.is_refused_after_restore(host))
+            && (1..1 << self.hosts.len()).any(is_quorum)
     }
 }

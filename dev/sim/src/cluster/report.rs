@@ -10,7 +10,7 @@ use std::ops::{AddAssign, Index, IndexMut};
 macro_rules! counters {
     ($($name:ident $min:literal $label:literal,)*) => {
         /// Something that runs count.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Counter {
             $(#[doc = $label] $name,)*
         }
@@ -84,6 +84,12 @@ counters! {
     QuietSlowLinks 10 "quiet phase: slow links",
     QuietReloads 0 "quiet phase: rolling reloads",
     UndisturbedClients 15 "quiet phase: clients that noticed no reload",
+
+    // Each of these counts the runs that use an excuse.
+    JoinedPausedLeader 0 "excuse: slow recovery, joined a paused leader",
+    GrownConnectTimeout 0 "excuse: slow recovery, grown connect timeout",
+    AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
+    RefusedAfterRestore 0 "excuse: member wiped after a restore",
 }
 
 /// The statistics of a run, or their sum over several runs. Index it with a [`Counter`].
@@ -119,6 +125,11 @@ impl ClusterReport {
             rows.push((format!("power cut: {phase}"), *count));
         }
         rows
+    }
+
+    /// Notes that this run has used an excuse.
+    pub(super) fn note_excuse(&mut self, excuse: Counter) {
+        self[excuse] = 1;
     }
 
     /// Adds the counters of a member at its end.

@@ -9,7 +9,7 @@ const COARSE_INTERVAL_MS: u64 = 50;
 /// A server that reaches nobody knows it by then.
 const ISOLATED_MS: u64 = 2000;
 /// A leader that cannot be reached is given up after this time.
-const CONNECT_TIMEOUT_MS: u64 = 2000;
+pub(super) const CONNECT_TIMEOUT_MS: u64 = 2000;
 const TRANSFER_BOUND_MS: u64 = 500;
 /// More than is forwarded again after a crash.
 const LARGE_WRITE_BYTES: usize = 70_000;

@@ -1,0 +1,83 @@
+//! Recognises the documented situations in which a connected quorum needs longer to recover from a
+//! fault (`docs/internals/elections.md`). ZooKeeper is no faster in any of them.
+
+use super::short_faults::CONNECT_TIMEOUT_MS;
+use super::*;
+
+/// For how long a server avoids a leader that it could not join.
+const AVOIDANCE_MS: u64 = 60_000;
+
+/// The known delays that have occurred since a fault.
+pub(super) struct KnownDelays {
+    /// The members that had no leader before the fault.
+    leaderless: Vec<usize>,
+    /// The time that each delay may add.
+    extra_ms: BTreeMap<Counter, u64>,
+}
+
+impl KnownDelays {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        let hosts = 0..cluster.hosts.len();
+        let leaderless = hosts.filter(|host| !cluster.hosts[*host].is_serving()).collect();
+        Self { leaderless, extra_ms: BTreeMap::new() }
+    }
+
+    /// Looks for delays. `is_overdue` says that the usual bound has passed.
+    pub(super) fn observe(&mut self, cluster: &Cluster, is_overdue: bool) {
+        // In these two cases initLimit replaces syncLimit.
+        let MemberOptions { init_limit, sync_limit, tick_ms, .. } = cluster.options;
+        let joining_ms = u64::from(init_limit - sync_limit) * tick_ms;
+
+        // Votes that were sent before a leader paused can still make a server join it.
+        let is_hung = |link: &Link| {
+            link.open[1]
+                && !cluster.hosts[link.learner.0].is_serving()
+                && cluster.hosts[link.leader.0].paused_until_ms > cluster.now.mono_ms
+        };
+        if cluster.links.values().any(is_hung) {
+            self.extra_ms.insert(Counter::JoinedPausedLeader, joining_ms);
+        }
+
+        // Each failure before the fault has doubled the connect timeout.
+        let connects_for_longer = |host: &Host| {
+            let began_ms =
+                host.pending_connects.first().and_then(|(_, to, _)| host.unjoined.get(to));
+            began_ms.is_some_and(|at_ms| cluster.now.mono_ms > at_ms + CONNECT_TIMEOUT_MS * 3 / 2)
+        };
+        if self.leaderless.iter().any(|host| connects_for_longer(&cluster.hosts[*host])) {
+            self.extra_ms.insert(Counter::GrownConnectTimeout, joining_ms);
+        }
+
+        if is_overdue && cluster.may_avoid_viable_leader() {
+            self.extra_ms.insert(Counter::AvoidedViableLeader, AVOIDANCE_MS);
+        }
+    }
+
+    /// Returns the longest delay, and the time that it may add.
+    pub(super) fn longest(&self) -> Option<(Counter, u64)> {
+        self.extra_ms.iter().map(|(delay, ms)| (*delay, *ms)).max_by_key(|(_, ms)| *ms)
+    }
+}
+
+impl Cluster {
+    /// Returns whether two voters that no quorum can join may win in turn, because a server that
+    /// could lead is avoided too.
+    fn may_avoid_viable_leader(&self) -> bool {
+        let config = self.oracle.config();
+        let hosts = || (0..self.hosts.len()).filter(|host| self.hosts[*host].member.is_some());
+        let is_viable = |leader: usize| {
+            let reaches =
+                |sid| hosts().any(|it| sid_of(it) == sid && self.are_connected(it, leader));
+            !self.hosts[leader].is_port_blocked && is_quorum_of(config, reaches)
+        };
+
+        let is_heard = |host: usize| hosts().any(|it| it != host && !self.is_partitioned(host, it));
+        let stranded = hosts()
+            .filter(|host| config.is_voter(sid_of(*host)) && is_heard(*host) && !is_viable(*host));
+
+        let is_avoided = |(sid, at_ms): (&Sid, &u64)| {
+            self.now.mono_ms < at_ms + AVOIDANCE_MS && is_viable(sid.0 as usize - 1)
+        };
+        stranded.count() >= 2 && self.hosts.iter().flat_map(|host| &host.unjoined).any(is_avoided)
+    }
+}
