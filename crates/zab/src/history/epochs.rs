@@ -71,12 +71,14 @@ impl Epochs {
         is_needed
     }
 
-    /// Adopts the pending epochs that are durable now that the barrier `step` is done.
-    pub(crate) fn handle_barrier_done(&mut self, step: u64) {
+    /// Adopts the pending epochs that are durable now that the barrier `step` is done. Returns
+    /// whether that completes a write of `currentEpoch`, even one of the same value.
+    pub(crate) fn handle_barrier_done(&mut self, step: u64) -> bool {
         if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
             self.accepted = epoch;
         }
-        if let Some((_, epoch)) = self.committing.take_if(|(at, _)| *at <= step) {
+        let committed = self.committing.take_if(|(at, _)| *at <= step);
+        if let Some((_, epoch)) = committed {
             self.current = epoch;
         }
 
@@ -87,6 +89,7 @@ impl Epochs {
             self.accepted,
             self.current
         );
+        committed.is_some()
     }
 
     /// Forgets the writes that the disk has skipped after a refused truncation.

@@ -275,7 +275,13 @@ impl Shared {
     pub(crate) fn handle_barrier_done(&mut self, step: u64) {
         // A barrier after the truncation is done, so the disk can no longer refuse the truncation.
         self.before_truncation.take_if(|(before, _)| step > *before);
-        self.epochs.handle_barrier_done(step);
+
+        // `currentEpoch` is written only behind a leader's history, so this server now has all that
+        // was ever committed. That holds even if the role has ended, as a restart would find too.
+        // No other barrier proves it (`gap-has-no-vote`).
+        if self.epochs.handle_barrier_done(step) {
+            self.standing = Standing::Whole;
+        }
     }
 
     /// The last proposed configuration, or the committed one if none is later.

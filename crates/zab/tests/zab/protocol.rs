@@ -7,6 +7,7 @@ mod batches;
 mod closed_sessions;
 mod cumulative;
 mod observer_lease;
+mod standing;
 mod syncs;
 
 use bytes::Bytes;

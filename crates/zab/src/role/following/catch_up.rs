@@ -17,7 +17,7 @@ use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
 use crate::wire::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind, epoch_zxid};
 use log::{info, warn};
-use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, Zxid, mutant};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid, mutant};
 
 impl Following {
     /// Handles DIFF, TRUNC or SNAP.
@@ -346,8 +346,6 @@ impl Following {
     pub(super) fn acknowledge_new_leader(&mut self, now_ms: u64, shared: &mut Shared) {
         assert_eq!(shared.epochs.current(), self.epoch, "durable-before-acknowledged: NEWLEADER");
 
-        // Whatever this server had forgotten, it now has all that was ever committed.
-        shared.standing = Standing::Whole;
         // Only a replaced history repairs a diverged tree.
         shared.has_diverged &= self.is_continued;
 

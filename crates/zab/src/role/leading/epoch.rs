@@ -141,7 +141,6 @@ impl Leading {
             Phase::Promises => self.finish_discovery(now_ms, shared),
             Phase::CatchingUp { own_step: Some(awaited) } if awaited <= step => {
                 self.phase = Phase::CatchingUp { own_step: None };
-                shared.standing = Standing::Whole;
                 self.establish(now_ms, shared);
             }
             _ => {}
