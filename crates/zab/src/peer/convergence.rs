@@ -48,7 +48,7 @@ impl Peer {
                 // exceptions. A named successor was not elected, so it has no supporters to count
                 // until a quorum has connected; its own short timeout applies instead. And with an
                 // oracle, a leader may need no follower.
-                let is_elected = election.is_supporter(self.me());
+                let is_elected = !leading.is_successor();
                 let needs_votes =
                     (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();
 

@@ -10,7 +10,6 @@ use crate::interface::output::{Output, PeerStep};
 use crate::interface::role_end::RoleEnd;
 use crate::role::following::{Following, Upstream};
 use crate::role::leading::Leading;
-use crate::timers::SUCCESSOR_TIMEOUT_MS;
 use crate::wire::notification::{Notification, Suspicion};
 use crate::wire::vote::PeerState;
 use log::{info, warn};
@@ -211,17 +210,7 @@ impl Peer {
         let is_successor = self.next_leader.successor.take() == Some(self.shared.me());
 
         self.state = if leader == self.shared.me() {
-            let epoch_timeout_ms = if is_successor {
-                SUCCESSOR_TIMEOUT_MS + self.shared.handshake_ms(now_ms)
-            } else {
-                self.shared.ticks_ms(self.shared.options.init_limit)
-            };
-            State::Leading(Leading::begin(
-                now_ms,
-                &mut self.shared,
-                epoch_timeout_ms,
-                self.epoch_floor,
-            ))
+            State::Leading(Leading::begin(now_ms, &mut self.shared, is_successor, self.epoch_floor))
         } else {
             let is_observer = self.shared.is_observer();
             let upstream = if is_observer && self.shared.options.observer_masters {

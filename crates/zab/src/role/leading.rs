@@ -24,7 +24,7 @@ use crate::interface::role_end::{NextLeader, RoleEnd};
 use crate::interface::views::{LeaderView, LearnerView};
 use crate::role::learner::{Learner, Learners, Stage};
 use crate::role::shared::Shared;
-use crate::timers::ping_interval_ms;
+use crate::timers::{SUCCESSOR_TIMEOUT_MS, ping_interval_ms};
 use crate::wire::packet::{self, Packet, PacketKind, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
 use leadership_transfer::LeadershipTransfer;
@@ -52,6 +52,8 @@ enum Phase {
 pub(crate) struct Leading {
     phase: Phase,
     is_standalone: bool,
+    /// Whether the last leader has named this one, so that nobody has voted for it.
+    is_successor: bool,
     epoch: i64,
     /// An epoch that a voter has accepted, and that the new one must exceed.
     epoch_floor: i64,
@@ -92,14 +94,20 @@ pub(crate) struct Leading {
 }
 
 impl Leading {
-    /// Begins the role of a server that was elected. It ends unless a quorum has connected within
-    /// `epoch_timeout_ms`.
+    /// Begins the role of a server that was elected, or named as the successor.
     pub(crate) fn begin(
         now_ms: u64,
         shared: &mut Shared,
-        epoch_timeout_ms: u64,
+        is_successor: bool,
         epoch_floor: i64,
     ) -> Self {
+        // The role ends unless a quorum has connected by then.
+        let epoch_timeout_ms = if is_successor {
+            SUCCESSOR_TIMEOUT_MS + shared.handshake_ms(now_ms)
+        } else {
+            shared.ticks_ms(shared.options.init_limit)
+        };
+
         shared.keeper_features = shared.options.keeper_features;
         shared
             .outputs
@@ -108,6 +116,7 @@ impl Leading {
         let mut leading = Self {
             phase: Phase::Discovery,
             is_standalone: false,
+            is_successor,
             epoch: 0,
             epoch_floor,
             deadline_ms: now_ms + epoch_timeout_ms,
@@ -128,6 +137,7 @@ impl Leading {
         Self {
             phase: Phase::Established,
             is_standalone: true,
+            is_successor: false,
             epoch: epoch_of(last),
             epoch_floor: 0,
             initial: last,
@@ -161,6 +171,10 @@ impl Leading {
     /// Returns whether a quorum has connected.
     pub(crate) fn has_quorum(&self) -> bool {
         self.phase != Phase::Discovery
+    }
+
+    pub(crate) fn is_successor(&self) -> bool {
+        self.is_successor
     }
 
     pub(crate) fn is_established(&self) -> bool {

@@ -1932,6 +1932,26 @@ fn a_leader_without_a_quorum_steps_down_when_its_voter_is_looking_again() {
 }
 
 #[test]
+fn a_leader_that_won_against_its_own_vote_steps_down_when_its_voters_have_left() {
+    let members = (1..=5).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888)));
+    let five = Config::majority(members.collect());
+    let mut server = Server::member(1, &five, durable(z(2, 3), 2, 2), 500);
+
+    // It has switched to server 5 when it learns that three others follow it.
+    server.notification(5, PeerState::Looking, 5, z(2, 4), 2);
+    server.notification(2, PeerState::Following, 1, z(2, 3), 2);
+    server.notification(3, PeerState::Following, 1, z(2, 3), 2);
+    assert_eq!(server.notification(4, PeerState::Following, 1, z(2, 3), 2), ["listen true"]);
+
+    server.handle(Input::ElectionLink { peer: Sid(3), is_up: false });
+    assert_eq!(server.notification(5, PeerState::Looking, 5, z(2, 4), 2), NOTHING);
+    assert_eq!(
+        server.notification(2, PeerState::Looking, 5, z(2, 4), 2),
+        ["listen false", "look: the remaining followers do not form a quorum", "barrier"]
+    );
+}
+
+#[test]
 fn a_follower_that_answers_pings_but_acknowledges_nothing_is_dropped() {
     let mut server = established(500);
     server.propose();
