@@ -57,6 +57,27 @@ fn a_restored_majority_does_not_overwrite_the_remaining_member() {
     assert!(matches!(waiting.obstacle, Some(Obstacle::LeaderLacksCommits { .. })), "{waiting:?}");
 }
 
+/// The ensemble cannot tell this leader from a member that missed a second restore of the backup.
+#[test]
+fn a_leader_that_alone_logged_the_first_write_after_a_restore_keeps_and_names_it() {
+    let mut cluster = Cluster::from_peers((1..=3).map(restored).collect());
+    cluster.run(5000);
+    assert_eq!(cluster.roles(), [Following, Following, Leading]);
+
+    cluster.muted.extend([(2, 0), (2, 1), (0, 2), (1, 2)]);
+    cluster.propose(2);
+    let write = cluster.peers[2].last_logged();
+    cluster.run(30_000);
+    cluster.muted.clear();
+    cluster.run(60_000);
+
+    assert_eq!(cluster.roles(), [Following, Leading, Looking]);
+    let obstacle = cluster.peers[2].waiting(cluster.now_ms).unwrap().obstacle;
+    let expected =
+        Obstacle::LeaderLacksCommits { leader: Sid(2), last_committed: write, epoch: 1003 };
+    assert_eq!(obstacle, Some(expected));
+}
+
 #[test]
 fn new_servers_found_no_ensemble_without_the_first() {
     let new_server = |id| {

@@ -184,10 +184,13 @@ impl Following {
             return Ok(());
         }
 
-        let at = shared
-            .history
-            .last_committed_on_disk()
-            .map_or(shared.history.last_logged(), |committed| committed.zxid);
+        // Right after a restore the whole log counts as committed (`unrestored-data-is-kept`). The
+        // leader may well have the restore point, so naming that would mislead.
+        let restore_point = shared.history.epoch_starts().restore_point();
+        let committed = shared.history.last_committed_on_disk().map(|committed| committed.zxid);
+        let at = committed
+            .filter(|zxid| Some(*zxid) != restore_point)
+            .unwrap_or(shared.history.last_logged());
         shared.report_obstacle(Obstacle::LeaderLacksCommits {
             leader: self.leader,
             last_committed: at,
