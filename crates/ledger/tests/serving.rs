@@ -318,6 +318,24 @@ fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
     assert_eq!(served.unwrap(), SyncOutcome { plan: SyncPlan::Snap, last: leader.last });
 }
 
+/// A leader that is not established may need this learner for its quorum.
+#[test]
+fn a_tree_that_may_hold_uncommitted_transactions_is_streamed_if_no_snapshot_file_is_left() {
+    let leader = Leader::new(40, 100);
+    let disk: DiskRef = Arc::new(leader.disk.clone());
+    disk.remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
+
+    let mut take = |_| {
+        let mut tree = Tree::new(TreeOptions::default());
+        tree.set_last_zxid(leader.last);
+        Ok(SnapshotStream::buffered(&mut tree))
+    };
+    let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
+    let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
+    let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
+    assert_eq!(served.unwrap(), SyncOutcome { plan: SyncPlan::Snap, last: leader.last });
+}
+
 #[test]
 fn a_log_that_is_still_being_written_is_waited_for() {
     let _serial = SERIAL.lock();

@@ -100,6 +100,26 @@ fn a_better_vote_cancels_the_finalize_wait() {
     assert_eq!(elected(&mut election), Some((Following, 3)));
 }
 
+/// In a partial partition, only some servers avoid the best candidate.
+#[test]
+fn a_supporter_that_switches_to_an_avoided_candidate_cancels_the_finalize_wait() {
+    let five = config(&(1..=5).map(|sid| format!("server.{sid}=h:1:2\n")).collect::<String>());
+    let vote_for = |leader| notification(Looking, leader, CANDIDATE.zxid, 1, 1);
+
+    // Servers 2 and 3 support the proposal, and server 4 does not.
+    for (switching, outcome) in [(2, None), (4, Some((Following, 3)))] {
+        let mut election = Election::new(Sid(1), false, ElectionOptions::default(), &five);
+        election.exclusions.record_unreachable(1000, Sid(5));
+        election.start(1000, CANDIDATE);
+        election.notification(1010, Sid(2), vote_for(3));
+        election.notification(1010, Sid(3), vote_for(3));
+
+        election.notification(1100, Sid(switching), vote_for(5));
+        election.tick(1210);
+        assert_eq!(elected(&mut election), outcome, "server {switching}");
+    }
+}
+
 /// Server 2 is about to lead with the votes of the first round when server 1 begins the second.
 #[test]
 fn a_later_round_cancels_the_finalize_wait() {

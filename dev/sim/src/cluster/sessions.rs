@@ -116,3 +116,60 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A follower without a lease reports late. A tick first defers the expiry for that report, and
+    /// then credits it, so the checker must look before the tick.
+    #[test]
+    fn an_expiry_that_a_late_report_defers_is_not_overdue() {
+        // About one ensemble in ten reaches the situation.
+        assert!((1..=400).any(|seed| defers_and_credits_in_one_tick(seed) == Some(true)));
+    }
+
+    /// Returns `None` if the ensemble of this seed is unsuitable.
+    fn defers_and_credits_in_one_tick(seed: u64) -> Option<bool> {
+        let mut cluster = Cluster::new(seed, Some(ClusterFaults::default()));
+        cluster.options.silence_ms = 0;
+        cluster.lease_checker.is_disabled = true;
+        assert!(cluster.heal());
+        for index in 0..CLIENTS {
+            cluster.disconnect_client(index);
+        }
+
+        let clients = cluster.connect_idle_clients(&mut Random::new(seed)).ok()?;
+        let (client, (leader, link)) = clients.iter().find_map(|client| {
+            let link = cluster.links.values().find(|link| link.learner.0 == client.host)?;
+            Some((client, link.leader))
+        })?;
+        cluster.clients[client.index].restart(cluster.now.mono_ms);
+        let tick_ms = cluster.options.tick_ms;
+        cluster.run_fairly_for(tick_ms, 50).ok()?;
+        // The checker must have seen that this leader needs no lease.
+        cluster.tick_member(leader, cluster.local_now(leader));
+
+        // The follower has reported the last activity. Now it answers no PING, but its link makes
+        // progress.
+        cluster.pause(client.host, lease::expiry_ms(client.timeout_ms) + 5 * tick_ms);
+        while cluster.hosts[client.host].paused_until_ms > cluster.now.mono_ms + 50 {
+            cluster.deliver_inputs(leader, vec![Input::Progress { link }]);
+            cluster.run_fairly_for(50, 50).ok()?;
+        }
+        cluster.advance_clock(tick_ms);
+        for host in [client.host, leader] {
+            while cluster.links.values().any(|link| link.has_bytes_for(host, cluster.now.mono_ms)) {
+                cluster.deliver_packets(host);
+            }
+        }
+
+        let now = cluster.local_now(leader);
+        let session = oxkeeper_proto::SessionId(client.session);
+        let was_covered = cluster.hosts[leader].member.as_ref()?.awaits_lease(now, session);
+        cluster.tick_member(leader, now);
+
+        let member = cluster.hosts[leader].member.as_ref()?;
+        Some(was_covered && !member.awaits_lease(now, session) && !member.is_closing(session))
+    }
+}

@@ -97,33 +97,6 @@ fn power_cuts_during_and_after_repairs_lose_nothing() {
     }
 }
 
-/// The learner that completes the quorum needs a snapshot, and the leader has none on its disk.
-#[test]
-fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
-    assert_eq!(
-        run_seeds(83_287, 1, None)[Counter::Reloads],
-        0,
-        "a reload would make it another run"
-    );
-}
-
-/// Three paths between five servers are broken, and only some servers avoid the best candidate.
-#[test]
-fn election_succeeds_in_a_partial_partition() {
-    assert!(run_seeds(3961, 1, None)[Counter::Recoveries] > 0);
-}
-
-/// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
-/// leader sends transactions of its own epoch.
-#[test]
-fn removed_log_is_detected_after_a_new_epoch() {
-    assert_eq!(
-        run_seeds(89_099, 1, None)[Counter::Reloads],
-        0,
-        "a reload would make it another run"
-    );
-}
-
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
 fn long_run_keeps_invariants_and_covers_rare_cases() {

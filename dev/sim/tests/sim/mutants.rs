@@ -173,15 +173,6 @@ fn simulator_detects_every_mutant() {
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
-/// The clock jumps past a session's deadline. The next tick defers the expiry for a learner's
-/// report, and then credits that report.
-#[test]
-fn an_expiry_that_a_lease_defers_is_not_overdue() {
-    for seed in [181, 458] {
-        assert_eq!(find_violation(Mutant::SnapKeptInMemory, false, seed), None, "seed {seed}");
-    }
-}
-
 /// Each fault profile must pass without its mutant.
 mod fault_profiles {
     use super::{Mutant, find_violation, is_soak};
