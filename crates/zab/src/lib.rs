@@ -13,7 +13,7 @@
 //! which a test enforces:
 //!
 //! 1. `config`: servers, quorum rules, options, and the files that store them.
-//! 2. `wire`: the messages between servers.
+//! 2. `wire`: the messages between servers, and the order in which they are sent.
 //! 3. `interface`: the inputs, outputs and status reports of a peer.
 //! 4. `history`: the end of the transaction log, and its comparison with another server's.
 //! 5. [`lease`]: heartbeats, and for how long a server may answer its clients.
@@ -74,4 +74,5 @@ pub use wire::notification::{
     WireError, encode_notification,
 };
 pub use wire::packet::{self, Packet, PacketError, PacketKind};
+pub use wire::packet_queue::{DroppedProposals, MembersChanged, PacketQueue};
 pub use wire::vote::{PeerState, Vote};

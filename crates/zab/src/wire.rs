@@ -4,4 +4,5 @@ pub(crate) mod blocks;
 pub(crate) mod heartbeat;
 pub(crate) mod notification;
 pub mod packet;
+pub(crate) mod packet_queue;
 pub(crate) mod vote;

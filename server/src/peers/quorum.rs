@@ -6,7 +6,6 @@
 pub mod link;
 pub mod links;
 mod packet_buffer;
-mod packet_queue;
 mod progress;
 pub(super) mod readers;
 pub mod traffic;

@@ -6,10 +6,7 @@
 //! A *synchronisation* is the DIFF, TRUNC or SNAP that a learner gets first. Packets that are
 //! queued meanwhile are held back until it has been sent.
 
-pub use super::packet_queue::MembersChanged;
-
 use super::packet_buffer::PacketBuffer;
-use super::packet_queue::PacketQueue;
 use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
 use crate::peers::socket::transport::Transport;
 use crate::peers::timers::SYNC_CHECK_INTERVAL;
@@ -19,7 +16,9 @@ use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::FlushOutcome;
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::packet::LearnerInfo;
-use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
+use oxkeeper_zab::{
+    DroppedProposals, LinkId, MembersChanged, Packet, PacketKind, PacketQueue, Sid,
+};
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
@@ -75,8 +74,7 @@ struct State {
     queue: PacketQueue,
     /// The queue is held back until the synchronisation has been sent.
     is_synchronising: bool,
-    /// The last proposal that was not sent because the learner's snapshot contains it.
-    last_skipped_proposal: Option<Zxid>,
+    dropped: DroppedProposals,
     /// The link is closed when everything has been sent.
     is_closing: bool,
     has_failed: bool,
@@ -104,7 +102,7 @@ impl Link {
             out,
             queue: PacketQueue::default(),
             is_synchronising: false,
-            last_skipped_proposal: None,
+            dropped: DroppedProposals::default(),
             is_closing: false,
             has_failed: false,
             has_waiter: false,
@@ -344,22 +342,20 @@ impl Link {
     pub fn end_synchronisation(&self, through: Zxid) -> Result<(), MembersChanged> {
         {
             let state = &mut *self.lock();
-            state.last_skipped_proposal = state.queue.drop_through(through)?;
+            state.dropped = state.queue.drop_through(through)?;
             state.is_synchronising = false;
         }
         self.flush();
         Ok(())
     }
 
-    /// Returns a second acknowledgement that a received packet implies: a learner that acknowledges
-    /// its snapshot has also stored the proposals that were not sent because the snapshot contains
-    /// them.
+    /// See [`DroppedProposals::implied_ack`].
     pub fn implied_ack(&self, packet: &Packet) -> Option<Packet> {
-        // The ACK of NEWLEADER, which ends the synchronisation, has a zxid with counter 0.
-        if packet.kind != PacketKind::ACK || packet.zxid.counter() != 0 {
+        // Other packets need not wait for the lock.
+        if !DroppedProposals::are_acknowledged_by(packet) {
             return None;
         }
-        self.lock().last_skipped_proposal.take().map(|zxid| Packet::new(PacketKind::ACK, zxid))
+        self.lock().dropped.implied_ack(packet)
     }
 }
 
@@ -433,14 +429,11 @@ mod tests {
             let state = link.lock();
             let own = sending + state.out.bytes_outside(&payload);
             assert!(own <= 1024, "{own} bytes were copied");
-            assert!(
-                state.queue.bytes() > 20 << 20
-                    && state
-                        .queue
-                        .packets
-                        .iter()
-                        .all(|one| one.data.as_ref().unwrap().as_ptr() == payload.as_ptr())
-            );
+            assert!(state.queue.bytes() > 20 << 20);
+            let mut queue = state.queue.clone();
+            while let Some(packet) = queue.pop() {
+                assert_eq!(packet.data.unwrap().as_ptr(), payload.as_ptr());
+            }
             drop(state);
             assert!(deliver(&link, learner) == expected, "in order, each once");
         }
@@ -554,6 +547,6 @@ mod tests {
         // A snapshot cannot replace the packet that activates a configuration.
         link.begin_synchronisation();
         link.push(&Packet::with_data(PacketKind::COMMITANDACTIVATE, at(7), data()));
-        assert_eq!(link.end_synchronisation(at(7)), Err(MembersChanged));
+        assert!(link.end_synchronisation(at(7)).is_err());
     }
 }

@@ -1,19 +1,18 @@
 //! The queue of unsent packets of a quorum connection. Packets that keep sessions and the
 //! connection alive overtake the *backlog*, which consists of all other packets.
 
+use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
-use oxkeeper_zab::packet::LeaderFlags;
-use oxkeeper_zab::{Packet, PacketKind};
 use std::collections::VecDeque;
 
 /// Packets that wait for the socket. Links that send the same transaction share its bytes.
-#[derive(Default)]
-pub(super) struct PacketQueue {
+#[derive(Clone, Default)]
+pub struct PacketQueue {
     /// Sent first: packets that have overtaken the backlog, and those that they must follow.
     front: VecDeque<Packet>,
     /// The backlog, which is sent when `front` is empty.
-    pub(super) packets: VecDeque<Packet>,
+    packets: VecDeque<Packet>,
     /// The memory used by the packets in both queues.
     bytes: usize,
 }
@@ -23,11 +22,15 @@ impl PacketQueue {
         size_of::<Packet>() + packet.data.as_ref().map_or(0, Bytes::len)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Whether no packet waits.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
         self.front.is_empty() && self.packets.is_empty()
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    /// The memory that the packets use.
+    #[inline]
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -35,7 +38,7 @@ impl PacketQueue {
     /// sessions are alive. The heartbeat (BEAT) that completes such a report overtakes it too,
     /// because no session of the learner can expire without it. ACKs overtake forwarded requests,
     /// or the follower would seem stalled.
-    pub(super) fn push(&mut self, packet: &Packet) {
+    pub fn push(&mut self, packet: &Packet) {
         self.bytes += Self::cost(packet);
 
         let mut packet = packet.clone();
@@ -66,7 +69,9 @@ impl PacketQueue {
         self.front.push_back(packet);
     }
 
-    pub(super) fn pop(&mut self) -> Option<Packet> {
+    /// Takes the next packet to send.
+    #[inline]
+    pub fn pop(&mut self) -> Option<Packet> {
         let packet = self.front.pop_front().or_else(|| self.packets.pop_front())?;
         self.bytes -= Self::cost(&packet);
         if self.is_empty() {
@@ -75,13 +80,12 @@ impl PacketQueue {
         Some(packet)
     }
 
-    /// Drops the transactions that a snapshot through this zxid contains, and returns the last
-    /// proposal among them.
+    /// Drops the transactions that a snapshot through this zxid contains.
     ///
     /// # Errors
     /// One of them is a reconfiguration. Its packet tells the learner about new members, which a
     /// snapshot does not.
-    pub(super) fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, MembersChanged> {
+    pub fn drop_through(&mut self, through: Zxid) -> Result<DroppedProposals, MembersChanged> {
         self.front.append(&mut self.packets);
         let is_contained = |packet: &Packet| packet.zxid > Zxid::ZERO && packet.zxid <= through;
         let activates = |packet: &Packet| {
@@ -105,7 +109,30 @@ impl PacketQueue {
         });
 
         self.bytes = self.front.iter().map(Self::cost).sum();
-        Ok(last)
+        Ok(DroppedProposals { last })
+    }
+}
+
+/// The proposals that were not sent because the learner's snapshot contains them.
+#[derive(Default)]
+pub struct DroppedProposals {
+    last: Option<Zxid>,
+}
+
+impl DroppedProposals {
+    /// Returns a second acknowledgement that a received packet implies: a learner that acknowledges
+    /// its snapshot has also stored these proposals.
+    #[inline]
+    pub fn implied_ack(&mut self, packet: &Packet) -> Option<Packet> {
+        self.last
+            .take_if(|_| Self::are_acknowledged_by(packet))
+            .map(|zxid| Packet::new(PacketKind::ACK, zxid))
+    }
+
+    /// Returns whether this is the ACK of NEWLEADER, which ends the synchronisation.
+    #[inline]
+    pub fn are_acknowledged_by(packet: &Packet) -> bool {
+        packet.kind == PacketKind::ACK && packet.zxid.counter() == 0
     }
 }
 
@@ -126,7 +153,7 @@ pub struct MembersChanged;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_zab::Sid;
+    use crate::config::quorum::Sid;
 
     /// Queues a packet for each letter, with its position as zxid, and sends one for each `-`.
     /// Returns the packets in the order of sending.
