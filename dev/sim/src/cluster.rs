@@ -19,6 +19,7 @@ mod recovery;
 mod reloads;
 mod report;
 mod scaling;
+mod send_queue;
 mod sessions;
 mod setup;
 mod short_faults;
@@ -33,6 +34,7 @@ use self::data_loss::DataLoss;
 use self::disconnects::{DisconnectReason, LeaderContact};
 use self::latency::{InTransit, Latency};
 use self::reloads::Reload;
+use self::send_queue::SendQueue;
 use self::stuck_requests::StuckRequests;
 use crate::client::{Client, ClientEvent, ConnectionState};
 use crate::clock::Clock;
@@ -67,8 +69,8 @@ use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::{DiskRef, OpenOptions};
 use oxkeeper_zab::{
-    Config, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet, Role, Sid, SyncPlan,
-    lease,
+    Config, DroppedProposals, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet,
+    Role, Sid, SyncJob, SyncPlan, lease,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -78,6 +80,9 @@ const CLIENTS: usize = 6;
 /// The longest packet that is accepted.
 const MAX_PACKET_BYTES: usize = 4 << 20;
 const MAX_FAILED_STARTS: usize = 40;
+/// The directions of a link, as indices.
+const TO_LEADER: usize = 0;
+const TO_LEARNER: usize = 1;
 
 /// A run of the simulator.
 #[derive(Clone, Debug)]
@@ -247,6 +252,11 @@ struct Link {
     /// The bytes in transit to the leader and to the learner.
     to_leader: InTransit<Vec<u8>>,
     to_learner: InTransit<Vec<u8>>,
+    /// The packets that wait for the socket, by direction.
+    queues: [SendQueue; 2],
+    /// A synchronisation from the files that the leader has not sent yet.
+    pending_sync: Option<SyncJob>,
+    dropped: DroppedProposals,
     readers: [LinkReader; 2],
     /// Whether the leader's end and the learner's end are open.
     open: [bool; 2],
@@ -295,6 +305,8 @@ pub struct Cluster {
     are_heartbeats_lost: bool,
     firewall: firewall::IdleFirewall,
     latency: Latency,
+    /// The unsent bytes from which a link queues its packets.
+    window_bytes: usize,
     lease_checker: LeaseChecker,
     /// The roles in which each numbered write was sent to a leader, by session and record.
     forwarded: BTreeMap<(i64, Bytes), Vec<u64>>,
@@ -675,6 +687,7 @@ impl Cluster {
     fn advance_clock(&mut self, ms: u64) {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms as i64;
+        self.flush_links();
     }
 
     /// Returns the time in which a member was not paused.
@@ -698,7 +711,8 @@ impl Cluster {
             !is_paused(at)
                 && host.slow_until_ms <= self.now.mono_ms
                 && !host.is_full
-                && host.member.as_ref().is_some_and(Member::has_work)
+                && (host.member.as_ref().is_some_and(Member::has_work)
+                    || self.pending_sync(at).is_some())
         });
         if is_busy {
             return 0;

@@ -208,7 +208,7 @@ impl Cluster {
                 self.latency = Latency {
                     delay_ms: random.below(201),
                     bytes_per_ms: 1 + (KILOBYTES << 10) / write_ms,
-                    apply_ms_per_kib: 0,
+                    ..Latency::default()
                 }
             }
             1 => self.latency.apply_ms_per_kib = write_ms / KILOBYTES,

@@ -6,7 +6,7 @@ use super::*;
 /// A link carries bytes in pieces of this size, so that a long packet arrives bit by bit.
 const SEGMENT_BYTES: usize = 1460;
 
-/// The same for all links and members.
+/// The same for all links and members, except for one distant voter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Latency {
     /// Half a round trip.
@@ -15,20 +15,33 @@ pub(super) struct Latency {
     pub bytes_per_ms: u64,
     /// For how long a member is busy with a transaction of a kilobyte. Shorter ones cost nothing.
     pub apply_ms_per_kib: u64,
+    /// A member, and the further delay of its links.
+    pub distant: Option<(usize, u64)>,
 }
 
 impl Latency {
-    /// Draws what holds while faults occur: in one run of four, everything takes a little time.
-    pub(super) fn draw(seed: u64) -> Self {
+    /// Draws what holds while faults occur. In one run of four, everything takes a little time. In
+    /// one of eight, one of the first `voters` members is a round trip of 20 to 300 ms away.
+    pub(super) fn draw(seed: u64, voters: usize) -> Self {
         let mut random = Random::new(seed ^ 0x0f15_1c50);
-        match random.one_in(4) {
-            true => Self {
-                delay_ms: random.below(20),
-                bytes_per_ms: 100 + random.below(2000),
-                apply_ms_per_kib: random.below(20),
-            },
-            false => Self::default(),
+        let mut latency = Self::default();
+        if random.one_in(4) {
+            latency.delay_ms = random.below(20);
+            latency.bytes_per_ms = 100 + random.below(2000);
+            latency.apply_ms_per_kib = random.below(20);
         }
+        if random.one_in(8) {
+            latency.distant = Some((random.below(voters as u64) as usize, 10 + random.below(141)));
+        }
+        latency
+    }
+
+    /// Returns the latency between two members.
+    pub(super) fn between(mut self, a: usize, b: usize) -> Self {
+        if let Some((_, delay_ms)) = self.distant.take().filter(|(host, _)| [a, b].contains(host)) {
+            self.delay_ms += delay_ms;
+        }
+        self
     }
 }
 
@@ -84,6 +97,21 @@ impl<T> InTransit<T> {
 }
 
 impl InTransit<Vec<u8>> {
+    /// Returns whether `window_bytes` have not left the sender, or wait for the receiver to read
+    /// them. The bytes between the two need no buffer.
+    pub(super) fn is_full(&self, now_ms: u64, latency: Latency, window_bytes: usize) -> bool {
+        let mut buffered_bytes = 0;
+        for (at_ms, bytes) in &self.queue {
+            if *at_ms <= now_ms || *at_ms > now_ms + latency.delay_ms {
+                buffered_bytes += bytes.len();
+            }
+            if buffered_bytes >= window_bytes {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Sends bytes behind those that wait.
     pub(super) fn send_bytes(&mut self, now_ms: u64, latency: Latency, bytes: Vec<u8>) {
         if latency.bytes_per_ms == 0 {
@@ -145,7 +173,7 @@ impl Cluster {
             {
                 self.heartbeats.entry((to, host)).or_default().send(
                     self.firewall.pass(now_ms, host, to),
-                    self.latency,
+                    self.latency.between(host, to),
                     heartbeat,
                 );
             }

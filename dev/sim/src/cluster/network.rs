@@ -2,9 +2,13 @@
 
 use super::*;
 use oxkeeper_zab::packet::{LeaderFlags, RequestData, WANTS_TO_LEAD, decode_touched};
-use oxkeeper_zab::{PacketKind, PeerStep, Suspicion, SyncJob};
+use oxkeeper_zab::{PacketKind, PeerStep, Suspicion};
 
 impl Link {
+    pub(super) fn in_transit(&mut self, direction: usize) -> &mut InTransit<Vec<u8>> {
+        if direction == TO_LEADER { &mut self.to_leader } else { &mut self.to_learner }
+    }
+
     /// Returns whether bytes have arrived at a member's end.
     pub(super) fn has_bytes_for(&self, host: usize, now_ms: u64) -> bool {
         (self.leader.0 == host && self.to_leader.has_arrived(now_ms))
@@ -30,7 +34,7 @@ impl Cluster {
             if let Some(message) = self.held_back.remove(&(from, to)) {
                 self.election.entry((from, to)).or_default().send(
                     self.now.mono_ms,
-                    self.latency,
+                    self.latency.between(from, to),
                     message,
                 );
             }
@@ -132,6 +136,12 @@ impl Cluster {
 
     /// Delivers some of the bytes on one of a member's links.
     pub(super) fn deliver_packets(&mut self, host: usize) {
+        if let Some(id) = self.pending_sync(host)
+            && self.random.one_in(16)
+        {
+            self.catch_up(id);
+        }
+
         let now_ms = self.now.mono_ms;
         let ids: Vec<u64> = self
             .links
@@ -149,15 +159,17 @@ impl Cluster {
         let cut_at = self.random.bits() as usize;
 
         let store = self.hosts[host].member.as_ref().map(|member| member.store().clone());
-        let link = self.links.get_mut(&id).expect("found just now");
+        let link = &self.links[&id];
         let is_leader = link.leader.0 == host;
         let side = usize::from(!is_leader);
         let number = if is_leader { link.leader.1 } else { link.learner.1 };
-        let queue = if is_leader { &mut link.to_leader } else { &mut link.to_learner };
+        let direction = if is_leader { TO_LEADER } else { TO_LEARNER };
 
         let mut arrivals = Vec::new();
         let mut failed = false;
         for _ in 0..count {
+            let link = self.links.get_mut(&id).expect("found just now");
+            let queue = link.in_transit(direction);
             let Some(mut piece) = queue.take(now_ms) else { break };
             if splits && piece.len() > 1 {
                 let rest = piece.split_off(1 + cut_at % (piece.len() - 1));
@@ -167,8 +179,12 @@ impl Cluster {
             failed |= link.readers[side]
                 .feed(&piece, MAX_PACKET_BYTES, store, |arrival| arrivals.push(arrival))
                 .is_err();
+
+            // The sender refills the socket meanwhile, so a small window costs no throughput.
+            self.flush(id, direction);
         }
 
+        let link = &self.links[&id];
         if !link.open[side] {
             return;
         }
@@ -193,7 +209,13 @@ impl Cluster {
                         .wrapping_mul(31)
                         .wrapping_add(packet.zxid.0 as u64 ^ packet.kind.0 as u64);
                     let reported = is_leader.then(|| packet.clone());
-                    member.handle(now, vec![Input::Packet { link: number, packet }]);
+                    let link = self.links.get_mut(&id).filter(|_| is_leader);
+                    let implied = link.and_then(|link| link.dropped.implied_ack(&packet));
+                    self.report[Counter::ImpliedAcks] += usize::from(implied.is_some());
+
+                    let packets = [packet].into_iter().chain(implied);
+                    let inputs = packets.map(|packet| Input::Packet { link: number, packet });
+                    member.handle(now, inputs.collect());
                     if let Some(packet) = reported {
                         self.note_learner_report(host, id, &packet);
                     }
@@ -236,7 +258,7 @@ impl Cluster {
                     let queue = self.election.entry((host, to)).or_default();
                     queue.send(
                         self.firewall.pass(self.now.mono_ms, host, to),
-                        self.latency,
+                        self.latency.between(host, to),
                         message,
                     );
                     queue.limit(100);
@@ -249,7 +271,7 @@ impl Cluster {
             }
             PeerStep::Dial { link, leader, port } => self.dial(host, link, leader, port),
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
-            PeerStep::Synchronise { link, job } => self.catch_up(host, link, &job),
+            PeerStep::Synchronise { link, job } => self.begin_catch_up(host, link, job),
             PeerStep::Close { link } => self.close_link(host, link),
         }
     }
@@ -305,6 +327,9 @@ impl Cluster {
                 leader: (to, number),
                 to_leader: InTransit::default(),
                 to_learner: InTransit::default(),
+                queues: Default::default(),
+                pending_sync: None,
+                dropped: DroppedProposals::default(),
                 readers: [LinkReader::default(), LinkReader::default()],
                 open: [true, true],
                 stalled: [false, false],
@@ -317,9 +342,29 @@ impl Cluster {
         self.deliver_inputs(host, vec![Input::LinkUp { link }]);
     }
 
-    /// Sends a learner what it lacks from the files of its leader.
-    fn catch_up(&mut self, host: usize, link: LinkId, job: &SyncJob) {
+    /// Holds back the packets for a learner until its synchronisation is sent. A server does that
+    /// on another thread, so the leader may commit more transactions first.
+    fn begin_catch_up(&mut self, host: usize, link: LinkId, job: SyncJob) {
         self.report[Counter::DiffRequests] += usize::from(job.wants_diff);
+        let Some(id) = self.find_link(host, link) else { return };
+        self.links.get_mut(&id).expect("found just now").pending_sync = Some(job);
+        if self.random.one_in(2) {
+            self.catch_up(id);
+        }
+    }
+
+    /// Returns a link on which a member has yet to send a synchronisation.
+    pub(super) fn pending_sync(&self, host: usize) -> Option<u64> {
+        let is_pending =
+            |link: &Link| link.pending_sync.is_some() && link.leader.0 == host && link.open[0];
+        self.links.iter().find(|(_, link)| is_pending(link)).map(|(id, _)| *id)
+    }
+
+    /// Sends a learner what it lacks from the files of its leader.
+    fn catch_up(&mut self, id: u64) {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        let (host, number) = link.leader;
+        let job = link.pending_sync.take().expect("a synchronisation is pending");
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
 
@@ -328,28 +373,32 @@ impl Cluster {
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
         let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
         let resources = SyncResources { take, ..SyncResources::default() };
-        let outcome = sync_learner(&store, job, resources, &mut |piece| {
+        let outcome = sync_learner(&store, &job, resources, &mut |piece| {
             pieces.push(piece.to_vec());
             Ok(())
         });
 
-        match outcome {
-            Ok(SyncOutcome { plan, last }) => {
-                assert_eq!(last, job.through, "nothing is committed while a learner is served");
-                self.count_sync(plan);
-                for piece in pieces {
-                    self.send_bytes(host, link, piece);
-                }
-                if self.random.one_in(2) {
-                    self.deliver_inputs(host, vec![Input::Progress { link }]);
-                }
-            }
+        let SyncOutcome { plan, last } = match outcome {
+            Ok(outcome) => outcome,
             Err(error) => {
-                trace!("   {host} cannot synchronise {link:?}: {error} ({job:?})");
-                if let Some(id) = self.find_link(host, link) {
-                    self.reset_link(id);
-                }
+                trace!("   {host} cannot synchronise {number:?}: {error} ({job:?})");
+                return self.reset_link(id);
             }
+        };
+        let Ok((dropped, count)) = link.queues[TO_LEARNER].drop_through(last) else {
+            trace!("   {host} has been reconfigured while it synchronised {number:?}");
+            return self.reset_link(id);
+        };
+        link.dropped = dropped;
+        self.report[Counter::DroppedPackets] += count;
+        self.count_sync(plan);
+
+        for piece in pieces {
+            self.send_bytes(id, TO_LEARNER, piece);
+        }
+        self.flush(id, TO_LEARNER);
+        if self.random.one_in(2) {
+            self.deliver_inputs(host, vec![Input::Progress { link: number }]);
         }
     }
 
@@ -387,11 +436,12 @@ impl Cluster {
             );
         }
 
-        let mut bytes = Vec::new();
-        packet.encode(&mut bytes);
-        let is_sent = self.send_bytes(host, link, bytes);
+        let Some(id) = self.find_link(host, link) else { return };
+        let direction =
+            if self.links[&id].learner == (host, link) { TO_LEADER } else { TO_LEARNER };
+        self.enqueue(id, direction, packet);
 
-        if is_sent && is_session_report(packet) {
+        if !self.links[&id].stalled[direction] && is_session_report(packet) {
             // Reports can be lost with a link. Behind it, a member vouches only for the clients
             // that it has kept.
             let is_serving =
@@ -463,33 +513,27 @@ impl Cluster {
         }
     }
 
-    /// Puts bytes onto a link. Returns whether they will arrive if the link stays.
-    pub(super) fn send_bytes(&mut self, host: usize, number: LinkId, bytes: Vec<u8>) -> bool {
-        let Some(id) = self.find_link(host, number) else { return false };
-        let link = &self.links[&id];
-        let to_leader = link.learner == (host, number);
-        let other = if to_leader { link.leader.0 } else { link.learner.0 };
-
-        let is_partitioned = self.is_partitioned(host, other);
-        let Some(sent_ms) =
-            (if is_partitioned { self.retransmit_at_ms } else { Some(self.now.mono_ms) })
-        else {
-            // A stream cannot lose its middle, so nothing arrives any more, and nobody knows.
-            self.links.get_mut(&id).expect("found just now").stalled[usize::from(!to_leader)] =
-                true;
-            return false;
-        };
-
-        let link = self.links.get_mut(&id).expect("found just now");
-        let (queue, stalled) = if to_leader {
-            (&mut link.to_leader, link.stalled[0])
+    /// Puts bytes onto a link.
+    pub(super) fn send_bytes(&mut self, id: u64, direction: usize, bytes: Vec<u8>) {
+        let mut ends = [self.links[&id].learner.0, self.links[&id].leader.0];
+        ends.rotate_left(direction);
+        let [from, to] = ends;
+        let sent_ms = if self.is_partitioned(from, to) {
+            self.retransmit_at_ms
         } else {
-            (&mut link.to_learner, link.stalled[1])
+            Some(self.now.mono_ms)
         };
-        if !stalled {
-            queue.send_bytes(sent_ms, self.latency, bytes);
+
+        let link = self.links.get_mut(&id).expect("the link is open");
+        match sent_ms {
+            Some(sent_ms) if !link.stalled[direction] => link.in_transit(direction).send_bytes(
+                sent_ms,
+                self.latency.between(from, to),
+                bytes,
+            ),
+            // A stream cannot lose its middle, so nothing arrives any more, and nobody knows.
+            _ => link.stalled[direction] = true,
         }
-        !stalled
     }
 }
 

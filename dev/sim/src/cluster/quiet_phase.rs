@@ -450,6 +450,7 @@ impl Cluster {
             .iter()
             .any(|((_, to), queue)| *to == host && queue.has_arrived(self.now.mono_ms))
             || self.links.values().any(|link| link.has_bytes_for(host, self.now.mono_ms))
+            || self.pending_sync(host).is_some()
             || self.hosts[host].member.as_ref().is_some_and(Member::has_work)
     }
 

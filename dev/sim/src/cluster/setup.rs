@@ -94,7 +94,7 @@ impl Cluster {
 
         let mut lease_checker = LeaseChecker::default();
         lease_checker.is_disabled = options.silence_ms == 0 || has_oracle;
-        let latency = Latency::draw(scenario.seed);
+        let latency = Latency::draw(scenario.seed, members);
 
         // Truncations are rare, so in some runs the power fails after the first one of each member.
         let cuts_power_after_truncation =
@@ -170,6 +170,7 @@ impl Cluster {
             are_heartbeats_lost: false,
             firewall: firewall::IdleFirewall::default(),
             latency,
+            window_bytes: send_queue::draw_window_bytes(scenario_seed),
             lease_checker,
             forwarded: BTreeMap::new(),
             transferred: BTreeSet::new(),
@@ -206,6 +207,7 @@ impl Cluster {
         };
 
         cluster.oracle.has_observer_masters = cluster.options.observer_masters;
+        cluster.report[Counter::DistantVoters] = usize::from(latency.distant.is_some());
         if has_earlier {
             cluster.start_from_existing_data();
         }
