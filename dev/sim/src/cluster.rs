@@ -3,6 +3,7 @@
 mod clients;
 mod data_loss;
 mod disconnects;
+mod exits;
 mod fault_injection;
 mod file_faults;
 mod firewall;
@@ -25,6 +26,7 @@ mod setup;
 mod short_faults;
 mod slow_links;
 mod stuck_requests;
+mod stuck_runs;
 
 pub use self::report::{ClusterReport, Counter};
 pub use self::scaling::Scaling;
@@ -170,6 +172,10 @@ struct Host {
     cuts_power_after_truncation: bool,
     /// A byte of its files was corrupted, which may show much later.
     is_corrupt: bool,
+    /// The names of those files.
+    corrupt_files: Vec<String>,
+    /// The names of the files that the last file fault has removed or put there.
+    replaced_files: Vec<String>,
     /// Its corrupt directory was emptied, and it has not caught up with a leader since.
     has_lost_data: bool,
     /// Its logs and snapshots were removed while the process runs.
@@ -227,6 +233,8 @@ impl Host {
             power_cut_phases: BTreeSet::new(),
             cuts_power_after_truncation: false,
             is_corrupt: false,
+            corrupt_files: Vec::new(),
+            replaced_files: Vec::new(),
             has_lost_data: false,
             has_deleted_files: false,
             has_foreign_files: false,
@@ -290,8 +298,6 @@ pub struct Cluster {
     is_healing: bool,
     /// The run ends here: a directory looks corrupt though it is not, and the ensemble may need it.
     is_inconclusive: bool,
-    /// Whether disks may fail. A planned failure may come after everything else was repaired.
-    disks_fail: bool,
     options: MemberOptions,
     hosts: Vec<Host>,
     /// The election messages in transit, and the last one that a cut link holds back.
@@ -392,6 +398,10 @@ impl Cluster {
 
     /// Copies the counters of the checkers, the members and the clients into the report.
     fn collect_counts(&mut self) {
+        self.report[Counter::LocksUnchecked] = usize::from(self.lease_checker.is_disabled);
+        self.report[Counter::OrderUnchecked] = usize::from(self.oracle.has_observer_masters);
+        self.report[Counter::RecoveryUntimed] = usize::from(self.report[Counter::Recoveries] == 0);
+
         self.report[Counter::Expiries] = self.lease_checker.checked;
         self.report[Counter::Acknowledged] = self.oracle.acknowledged;
         self.report[Counter::HierarchicalWrites] = self.oracle.hierarchical_writes;
@@ -628,15 +638,7 @@ impl Cluster {
         }
 
         if let Err(exit_reason) = outcome {
-            // A truncation, or the end of an installed snapshot, goes back to files that may be
-            // corrupt or removed.
-            let Host { is_corrupt, has_deleted_files, .. } = self.hosts[host];
-            assert!(
-                self.disks_fail || is_corrupt || has_deleted_files,
-                "seed {}: member {host}: {exit_reason:?}",
-                self.scenario.seed
-            );
-
+            self.check_exit(host, &exit_reason);
             if std::mem::take(&mut self.hosts[host].is_full) {
                 self.hosts[host].disk.set_capacity(None);
             }

@@ -765,17 +765,20 @@ impl ClusterOracle {
             }
             ClientEvent::Session(_) => {}
             ClientEvent::NoSession(session) => {
-                let of = |kind: OpCode| {
-                    self.committed.values().any(|payload| is_session_txn(payload, session.0, kind))
-                };
                 assert!(
-                    !self.is_global(session)
-                        || of(OpCode::CLOSE_SESSION)
-                        || self.proposed_closes.contains(&session.0),
+                    !self.is_alive(session),
                     "{session} lives and was denied by member {member}"
                 );
             }
         }
+    }
+
+    /// Returns whether a session is global, and its end was never proposed.
+    pub(crate) fn is_alive(&self, session: SessionId) -> bool {
+        let is_close = |payload: &Bytes| is_session_txn(payload, session.0, OpCode::CLOSE_SESSION);
+        self.is_global(session)
+            && !self.proposed_closes.contains(&session.0)
+            && !self.committed.values().any(is_close)
     }
 
     /// Returns whether the whole ensemble knows the session, or has known it.

@@ -1,7 +1,8 @@
-//! Runs the simulator for many seeds: `cargo run --release -p oxkeeper-sim -- --seeds 1000`. For a
-//! seed that fails it prints the command that repeats it, reduced to the faults that it needs.
+//! Runs the simulator for many seeds, best with debug assertions:
+//! `cargo run --profile assertions -p oxkeeper-sim -- --seeds 1000`. For a seed that fails it
+//! prints the command that repeats it, reduced to the faults that it needs.
 //!
-//! A violation is a panic, which ends the process in a release build. So the runs are made by a
+//! A violation is a panic, which ends the process in an optimised build. So the runs are made by a
 //! child process (`--worker`), which reports its sums at its end, and before that at a panic.
 
 #![forbid(unsafe_code)]
@@ -279,6 +280,15 @@ fn supervise(options: &Options) -> std::io::Result<bool> {
         started.elapsed().as_secs_f64()
     );
     print_counts(&sum);
+
+    let max_stuck = ClusterReport::max_stuck_runs(options.seeds);
+    if sum.stuck_seeds.len() > max_stuck {
+        println!(
+            "too many runs are stuck: {}, and the limit is {max_stuck}",
+            sum.stuck_seeds.len()
+        );
+        return Ok(false);
+    }
     Ok(failures == 0)
 }
 
@@ -294,7 +304,7 @@ fn print_counts(sum: &WorkerReport) {
     }
 
     if !sum.stuck_seeds.is_empty() {
-        println!("seeds stuck in a change                  {}", sum.stuck_seeds.join(" "));
+        println!("stuck seeds                              {}", sum.stuck_seeds.join(" "));
     }
     println!("trace                                    {:016x}", sum.trace);
 }

@@ -46,11 +46,28 @@ impl AsRef<[u8]> for Entry {
 #[derive(Debug)]
 pub(crate) enum ExitReason {
     /// The directory could not be opened, or the first snapshot not be written.
-    Recovery(#[allow(dead_code, reason = "only shown by Debug")] String),
+    Recovery(String),
     /// The directory is corrupt.
     Corrupt(String),
     /// Writing the log has failed, so its content is unknown.
-    Log(#[allow(dead_code, reason = "only shown by Debug")] String),
+    Log(String),
+}
+
+impl ExitReason {
+    pub(crate) fn message(&self) -> &str {
+        let (Self::Recovery(message) | Self::Corrupt(message) | Self::Log(message)) = self;
+        message
+    }
+
+    /// Returns whether it names the error of a failed write or fsync. A simulated disk returns that
+    /// error only if it was injected there.
+    pub(crate) fn names_io_error(&self) -> bool {
+        self.message().contains("injected input/output error")
+    }
+
+    pub(crate) fn names_full_disk(&self) -> bool {
+        self.message().contains(&std::io::ErrorKind::StorageFull.to_string())
+    }
 }
 
 /// The result of recovery at startup.

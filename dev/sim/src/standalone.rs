@@ -276,8 +276,7 @@ impl Standalone {
                 }
                 Err(exit_reason) => {
                     self.report.failed_starts += 1;
-                    let is_faulty = self.faults.sync + self.faults.write + self.faults.space > 0;
-                    assert!(is_faulty, "seed {}: {exit_reason:?}", self.seed);
+                    self.check_exit(&exit_reason);
                     // A disk that stays full would prevent every start.
                     if self.is_full {
                         self.is_full = false;
@@ -289,6 +288,12 @@ impl Standalone {
             }
         }
         panic!("seed {}: does not start", self.seed);
+    }
+
+    /// Checks that an exit or a failed start names a fault that was injected.
+    fn check_exit(&self, reason: &ExitReason) {
+        let is_explained = reason.names_io_error() || (self.is_full && reason.names_full_disk());
+        assert!(is_explained, "seed {}: the exit names no injected fault: {reason:?}", self.seed);
     }
 
     fn step(&mut self) -> bool {
@@ -336,7 +341,8 @@ impl Standalone {
         };
 
         self.deliver_replies();
-        if outcome.is_err() {
+        if let Err(exit_reason) = outcome {
+            self.check_exit(&exit_reason);
             self.report.log_failures += 1;
             let power_cut = self.random.one_in(2).then(|| self.random.bits());
             self.stop_server(power_cut);

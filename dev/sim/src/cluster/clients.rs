@@ -668,8 +668,12 @@ impl Cluster {
             self.options.read_only_after_ms.is_some() && self.clients[index].can_be_read_only;
         let may_be_denied = self.options.local_sessions != LocalSessions::Off && may_be_read_only;
         // The same holds for a client that leaves while its session is being made global.
-        if matches!(event, ClientEvent::NoSession(_)) && (may_be_denied || !self.was_global[index])
+        if let ClientEvent::NoSession(session) = event
+            && (may_be_denied || !self.was_global[index])
         {
+            if self.oracle.is_alive(session) {
+                self.report.note_excuse(Counter::LiveSessionDenied);
+            }
             return;
         }
 

@@ -348,5 +348,6 @@ impl Cluster {
         trace!("{host}: byte {offset} of {name} rots");
         disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;
+        self.hosts[host].corrupt_files.push(name.clone());
     }
 }

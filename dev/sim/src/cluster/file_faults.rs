@@ -55,15 +55,19 @@ pub(super) fn read_files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
     layout::data_directories(disk).into_iter().flat_map(of).collect()
 }
 
-pub(super) fn remove_files(disk: &SimDisk, filter: impl Fn(&str) -> bool) {
+/// Returns the names of the removed files.
+pub(super) fn remove_files(disk: &SimDisk, filter: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut names = Vec::new();
     for directory in layout::data_directories(disk) {
         for entry in disk.list(&directory).unwrap_or_default() {
             if filter(&entry.name) {
                 let _ = disk.remove(&directory.join(&entry.name));
+                names.push(entry.name);
             }
         }
         let _ = disk.sync_directory(&directory);
     }
+    names
 }
 
 pub(super) fn put_files(
@@ -179,17 +183,14 @@ impl Cluster {
         }
         self.stop_server(host, None);
 
-        match fault {
-            FileFault::OlderHistory => {
-                remove_files(&disk, is_log_or_snapshot);
-                put_files(&disk, &source, is_log_or_snapshot);
-            }
-            FileFault::WithoutLogs => remove_files(&disk, |name| name.starts_with("log.")),
-            _ => {
-                remove_files(&disk, |_| true);
-                put_files(&disk, &source, |_| true);
-            }
-        }
+        let is_replaced = |name: &str| match fault {
+            FileFault::OlderHistory => is_log_or_snapshot(name),
+            FileFault::WithoutLogs => name.starts_with("log."),
+            _ => true,
+        };
+        let mut names = remove_files(&disk, is_replaced);
+        put_files(&disk, &source, is_replaced);
+        names.extend(source.into_iter().map(|(name, _)| name).filter(|name| is_replaced(name)));
         disk.set_capacity(None);
 
         let host_state = &mut self.hosts[host];
@@ -197,6 +198,7 @@ impl Cluster {
         host_state.has_lost_data = true;
         host_state.has_foreign_files = fault == FileFault::Foreign;
         host_state.has_replaced_files = true;
+        host_state.replaced_files = names;
         host_state.wipe_at_step = self.report[Counter::Steps] + 600;
         self.oracle.note_files_replaced(host);
         self.report[Counter::FileReplacements] += 1;
@@ -234,7 +236,8 @@ impl Cluster {
         }
 
         let deletes_all = random.one_in(2) && self.all_others_promised(host);
-        let Host { member: Some(member), disk, has_deleted_files, .. } = &mut self.hosts[host]
+        let Host { member: Some(member), disk, has_deleted_files, replaced_files, .. } =
+            &mut self.hosts[host]
         else {
             return;
         };
@@ -242,7 +245,7 @@ impl Cluster {
             return;
         }
 
-        remove_files(disk, |name| deletes_all || is_log_or_snapshot(name));
+        *replaced_files = remove_files(disk, |name| deletes_all || is_log_or_snapshot(name));
         member.repairs.is_reported = false;
         *has_deleted_files = true;
 

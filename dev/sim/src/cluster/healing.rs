@@ -27,16 +27,9 @@ impl Cluster {
         match self.wait_until(|cluster| cluster.oracle.acknowledged >= before + 30) {
             WaitOutcome::Done => {}
             WaitOutcome::Inconclusive => return false,
-            WaitOutcome::TimedOut if self.may_be_stuck() => {
-                self.note_stuck();
-                return false;
-            }
             WaitOutcome::TimedOut => {
-                panic!(
-                    "seed {}: healed and yet no progress: {}",
-                    self.scenario.seed,
-                    self.describe_members()
-                )
+                self.check_stuck_run();
+                return false;
             }
         }
 
@@ -137,23 +130,6 @@ impl Cluster {
         WaitOutcome::TimedOut
     }
 
-    /// Counts a run that the known limit of reconfigurations has stopped.
-    pub(super) fn note_stuck(&mut self) {
-        trace!("stuck: {}", self.describe_members());
-        for (at, member) in
-            self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.member.as_ref()?)))
-        {
-            let text =
-                |config: &Config| config.to_text().replace('\n', " ").replace("127.0.0.1:", "");
-            trace!(
-                "{at}: in force {}; seen {}",
-                text(member.peer().config()),
-                text(member.peer().last_seen_config())
-            );
-        }
-        self.report.stuck_seeds.push(self.scenario.seed);
-    }
-
     /// Empties the members with corrupt or foreign files. An observer with a later promise, and a
     /// server of Java with one, would never join the ensemble, since no leader resigns for them.
     fn wipe_corrupt_members(&mut self) {
@@ -166,6 +142,7 @@ impl Cluster {
                 && self.has_quorum_without(host)
                 && self.wait_until_others_serve(host)
             {
+                self.report.note_excuse(Counter::WipedBeforeConvergence);
                 self.stop_server(host, None);
                 self.wipe_data(host);
             }
@@ -230,27 +207,13 @@ impl Cluster {
                 && !self.hosts[host].has_lost_data
             {
                 trace!("{host}: is counted");
+                self.report.note_excuse(Counter::Initialized);
                 self.stop_server(host, None);
                 self.hosts[host].runs_java_next = false;
                 let disk = &self.hosts[host].disk;
                 disk.put(&layout::initialize_file(disk), b"");
             }
         }
-    }
-
-    /// Returns whether the known limit of reconfigurations can prevent an election
-    /// (`docs/internals/consensus.md`): a member has seen a configuration that is not active, and
-    /// the others do not vote for servers that only that one names.
-    ///
-    /// It also returns true if the ensemble needs a member whose history is gone.
-    pub(super) fn may_be_stuck(&self) -> bool {
-        let has_seen = |member: &Member| {
-            member.peer().last_seen_config().version > member.peer().config().version
-        };
-        let is_needed =
-            |host: usize| self.hosts[host].has_lost_data && !self.has_quorum_without(host);
-        self.hosts.iter().filter_map(|host| host.member.as_ref()).any(has_seen)
-            || (0..self.hosts.len()).any(is_needed)
     }
 
     /// Returns whether the others have a quorum without this member, by all configurations that a

@@ -138,6 +138,9 @@ impl Cluster {
                 continue;
             }
 
+            if let Err(reason) = &started {
+                self.check_exit(host, reason);
+            }
             match started {
                 Ok((member, recovery)) => {
                     let Host { is_corrupt, has_replaced_files, .. } = self.hosts[host];
@@ -168,21 +171,13 @@ impl Cluster {
                     return;
                 }
                 Err(ExitReason::Corrupt(reason)) => {
-                    let is_expected = self.hosts[host].is_corrupt
-                        || self.hosts[host].has_replaced_files
-                        || is_torn_checksum(&self.hosts[host].disk, &reason);
-                    assert!(
-                        is_expected,
-                        "seed {seed}: nothing rots here, and yet member {host}: {reason}"
-                    );
                     assert!(
                         !self.hosts[host].has_lost_data || self.hosts[host].has_replaced_files,
                         "seed {seed}: member {host} was emptied, and yet: {reason}"
                     );
                     self.wipe_data(host);
                 }
-                Err(exit_reason) => {
-                    assert!(self.disks_fail, "seed {seed}: member {host}: {exit_reason:?}");
+                Err(_) => {
                     // A disk that stays full would prevent every start.
                     if std::mem::take(&mut self.hosts[host].is_full) {
                         self.hosts[host].disk.set_capacity(None);
@@ -231,6 +226,7 @@ impl Cluster {
         self.hosts[host].has_foreign_files = false;
         self.hosts[host].java_mode = None;
         self.hosts[host].is_corrupt = false;
+        self.hosts[host].corrupt_files.clear();
         self.hosts[host].has_lost_data = true;
         self.hosts[host].is_full = false;
         self.oracle.note_wiped(host);

@@ -98,7 +98,9 @@ impl Cluster {
         let mut random = Random::new(self.scenario.seed ^ 0x0051_1e4c_e000);
         let experiment = Experiment::ALL[random.below(Experiment::ALL.len() as u64) as usize];
         // An aborted experiment proves nothing.
-        let _ = self.run_experiment(experiment, &mut random);
+        if self.run_experiment(experiment, &mut random).is_err() {
+            self.report.note_excuse(Counter::QuietPhaseAborted);
+        }
     }
 
     fn run_experiment(
@@ -106,7 +108,10 @@ impl Cluster {
         experiment: Experiment,
         random: &mut Random,
     ) -> Result<(), Aborted> {
-        let Some(mut leader) = self.stable_leader() else { return Ok(()) };
+        let Some(mut leader) = self.stable_leader() else {
+            self.report.note_excuse(Counter::QuietPhaseSkipped);
+            return Ok(());
+        };
 
         // What the clients have observed is accounted for. New ones take their places.
         for index in 0..CLIENTS {
@@ -262,6 +267,9 @@ impl Cluster {
         if self.options.observer_masters || self.options.local_sessions != LocalSessions::Off {
             // A follower closes the links of the observers that it feeds, and loses what is on its
             // way there. Refusals on local sessions are answers that the oracle does not count.
+            if self.oracle.unacknowledged_commits() != before {
+                self.report.note_excuse(Counter::UnansweredInTransfer);
+            }
             return Ok(());
         }
         assert_eq!(

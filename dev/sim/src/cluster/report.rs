@@ -90,6 +90,22 @@ counters! {
     UndisturbedClients 15 "quiet phase: clients that noticed no reload",
 
     // Each of these counts the runs that use an excuse.
+    ExitAfterIoError 0 "excuse: exit after an injected I/O error",
+    ExitOnFullDisk 0 "excuse: exit on a full disk",
+    ExitOnCorruptFile 0 "excuse: exit on a corrupt file",
+    ExitOnReplacedFile 0 "excuse: exit on a removed or replaced file",
+    TornChecksum 0 "excuse: refused start after a torn checksum",
+    StuckInReconfiguration 0 "excuse: stuck, the longest log cannot be elected",
+    StuckWithoutData 0 "excuse: stuck, every quorum needs a member that lost data",
+    WipedBeforeConvergence 0 "excuse: member with bad files wiped before convergence",
+    Initialized 0 "excuse: operator created the initialize file",
+    LocksUnchecked 0 "excuse: lock safety not checked",
+    OrderUnchecked 0 "excuse: write order not checked, with observer masters",
+    LiveSessionDenied 0 "excuse: live session denied, with local sessions",
+    UnansweredInTransfer 0 "excuse: writes unanswered after a transfer",
+    QuietPhaseSkipped 0 "excuse: quiet phase skipped",
+    QuietPhaseAborted 0 "excuse: quiet phase aborted",
+    RecoveryUntimed 0 "excuse: no recovery timed",
     JoinedPausedLeader 0 "excuse: slow recovery, joined a paused leader",
     GrownConnectTimeout 0 "excuse: slow recovery, grown connect timeout",
     AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
@@ -113,6 +129,11 @@ pub struct ClusterReport {
 }
 
 impl ClusterReport {
+    /// Returns how many of a number of runs may end stuck: one in 1,000, and at least one.
+    pub fn max_stuck_runs(runs: u64) -> usize {
+        (runs as usize / 1000).max(1)
+    }
+
     /// Returns the labels and values of all statistics.
     pub fn rows(&self) -> Vec<(String, usize)> {
         let mut rows = Vec::new();

@@ -101,7 +101,6 @@ impl Scaling {
         cluster.oracle =
             ClusterOracle::new(MAX_PODS, config_of_size(size), Some(Sid(1)), Zxid::ZERO, u32::MAX);
         cluster.oracle_voter = None;
-        cluster.disks_fail = true;
 
         cluster.clear_faults();
         Self { cluster, pods: Default::default(), size, has_signal: random.one_in(2), random }
@@ -170,7 +169,7 @@ impl Scaling {
             }
 
             // Chance alone would seldom hit the short time between proposal and commit.
-            if self.cluster.may_be_stuck() && self.random.one_in(500) {
+            if self.cluster.has_pending_config() && self.random.one_in(500) {
                 self.cluster.inject_fault(FaultKind::PowerCutAll, host, &mut self.random);
             }
             self.step();
@@ -249,7 +248,7 @@ impl Scaling {
         let deadline_ms = self.cluster.now.mono_ms + CHANGE_TIMEOUT_MS;
         while !is_done(self) {
             if self.cluster.now.mono_ms >= deadline_ms {
-                self.cluster.note_stuck();
+                self.cluster.trace_configs();
                 let seed = self.cluster.scenario.seed;
                 panic!(
                     "seed {seed}: {failure} at size {}: {}",

@@ -128,13 +128,6 @@ impl Cluster {
             && origin == Zxid::ZERO
             && faults.mean_interval(FaultKind::FileReplacement) > 0
             && random.one_in(3);
-        let fails = [
-            FaultKind::FsyncError,
-            FaultKind::WriteError,
-            FaultKind::DiskFull,
-            FaultKind::PowerCutDuringIo,
-            FaultKind::PowerCutAtPoint,
-        ];
         let sole_voter = (0..total).find(|host| is_quorum_of(&config, |sid| sid == sid_of(*host)));
         let scenario_seed = scenario.seed;
 
@@ -148,7 +141,6 @@ impl Cluster {
             fault_log: None,
             is_healing: false,
             is_inconclusive: false,
-            disks_fail: fails.iter().any(|kind| faults.mean_interval(*kind) > 0),
             clients: (0..CLIENTS)
                 .map(|index| {
                     Client::new(

@@ -119,8 +119,8 @@ fn long_run_keeps_invariants_and_covers_rare_cases() {
         assert!(count >= 8, "{case}: {count} in ClickHouse Keeper's dialect, and 8 are wanted");
     }
     assert!(
-        sum.stuck_seeds.len() <= count as usize / 50,
-        "runs that ended in the middle of a change of the ensemble: {:?}",
+        sum.stuck_seeds.len() <= ClusterReport::max_stuck_runs(count),
+        "too many runs are stuck: {:?}",
         sum.stuck_seeds
     );
 }

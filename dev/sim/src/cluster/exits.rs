@@ -1,0 +1,68 @@
+//! Demands that every exit and failed start names a fault that was injected on that server.
+
+use super::*;
+
+impl Cluster {
+    /// Checks why a member has exited, or has refused to start.
+    pub(super) fn check_exit(&mut self, host: usize, reason: &ExitReason) {
+        let state = &self.hosts[host];
+        let message = reason.message();
+        let names_any = |files: &[String]| files.iter().any(|name| names_file(message, name));
+
+        // A running server knows a removed log only by its transactions.
+        let names_deletion =
+            state.has_deleted_files && message.contains("removed while the server was running");
+        let has_other_files = state.has_deleted_files || state.has_replaced_files;
+
+        let excuse = if reason.names_io_error() {
+            Counter::ExitAfterIoError
+        } else if state.is_full && reason.names_full_disk() {
+            Counter::ExitOnFullDisk
+        } else if names_any(&state.corrupt_files) {
+            Counter::ExitOnCorruptFile
+        } else if names_deletion || (has_other_files && names_any(&state.replaced_files)) {
+            Counter::ExitOnReplacedFile
+        } else if is_torn_checksum(&state.disk, message) {
+            Counter::TornChecksum
+        } else {
+            panic!(
+                "seed {}: the exit of member {host} names no injected fault: {reason:?}; corrupt: \
+                 {:?}, replaced: {:?}",
+                self.scenario.seed, state.corrupt_files, state.replaced_files
+            )
+        };
+        self.report.note_excuse(excuse);
+    }
+}
+
+/// Returns whether a message has a file's whole name, and not only the beginning of another one.
+fn names_file(message: &str, name: &str) -> bool {
+    let words = message.split(|it: char| !it.is_alphanumeric() && it != '.');
+    words.map(|word| word.trim_end_matches('.')).any(|word| word == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exit_must_name_a_fault_of_its_own_server() {
+        let is_accepted = |host: usize, message: &str| {
+            let mut cluster = Cluster::new(1, Some(ClusterFaults::default()));
+            cluster.hosts[0].corrupt_files.push("log.1a".to_owned());
+            cluster.hosts[0].is_full = true;
+
+            let reason = ExitReason::Log(message.to_owned());
+            let check = std::panic::AssertUnwindSafe(|| cluster.check_exit(host, &reason));
+            std::panic::catch_unwind(check).is_ok()
+        };
+
+        for message in ["cannot read /data/log.1a.", "cannot write: no storage space"] {
+            assert!(is_accepted(0, message), "{message}");
+            assert!(!is_accepted(1, message), "{message}");
+        }
+        for message in ["cannot read log.1a2", "a log was removed while the server was running"] {
+            assert!(!is_accepted(0, message), "{message}");
+        }
+    }
+}
