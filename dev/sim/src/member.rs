@@ -548,6 +548,7 @@ impl Member {
         let mut inputs = VecDeque::from(inputs);
         loop {
             for input in inputs.drain(..) {
+                self.trace_input(now, &input);
                 self.note_phase(&input);
                 if let Input::ReopenSession { session, timeout_ms, .. } = &input {
                     self.events.push(Event::Resumed(*session, *timeout_ms));
@@ -563,6 +564,21 @@ impl Member {
                 return;
             }
             inputs.push_back(Input::Applied { through: self.tree.last_zxid() });
+        }
+    }
+
+    fn trace_input(&self, now: Now, input: &Input) {
+        let sid = self.peer().me();
+        match input {
+            Input::Packet { link, packet } => {
+                trace!(
+                    "server {sid} at {}: {} {} on {link:?}",
+                    now.mono_ms, packet.kind, packet.zxid
+                )
+            }
+            // The log has the decoded vote.
+            Input::Notification { .. } => trace!("server {sid} at {}: vote", now.mono_ms),
+            _ => trace!("server {sid} at {}: {input:?}", now.mono_ms),
         }
     }
 

@@ -12,7 +12,7 @@ pub(crate) static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
     is_on
 });
 
-/// Prints the log lines of all members. The next step shows whose they are.
+/// Prints the log lines of all members. Each follows the input that has caused it.
 struct Lines;
 
 impl log::Log for Lines {
