@@ -11,6 +11,7 @@ use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, PACKAGING};
 
 pub(super) const SHIPPED_BUILD: &str = "shipped build";
 pub(super) const ASSERTIONS_BUILD: &str = "assertions build";
+pub(super) const SIMULATOR_BUILD: &str = "simulator build";
 pub(super) const PREVIOUS_BUILD: &str = "previous release build";
 pub(super) const OPTIMISED_PREVIOUS_BUILD: &str = "optimised previous release build";
 pub(super) const GLIBC_BUILD: &str = "glibc 2.17 build";
@@ -33,6 +34,11 @@ pub(super) fn all() -> Vec<Step> {
             .build(),
         Step::new(ASSERTIONS_BUILD, &["cargo", "build", "--profile=assertions", "-p", "oxkeeper"])
             .build(),
+        Step::new(
+            SIMULATOR_BUILD,
+            &["cargo", "build", "--profile=assertions", "-p", "oxkeeper-sim"],
+        )
+        .build(),
         Step::xtask(PREVIOUS_BUILD, &["build-previous"]).needs(&[&COMPILERS]).build(),
         Step::xtask(OPTIMISED_PREVIOUS_BUILD, &["build-previous", "--optimised"])
             .needs(&[&COMPILERS])

@@ -16,7 +16,7 @@ use super::builds::{
 };
 use super::checks::{DEBUG_BUILD, RELEASE_BUILD};
 use super::step::Step;
-use super::{black_box, quick};
+use super::{black_box, quick, simulations};
 use crate::arch::Arch;
 use crate::build::SHIPPED;
 use crate::clients::target;
@@ -184,7 +184,13 @@ pub(super) fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
     steps.push(PlannedStep { part: 3, minutes: 22, step: kubernetes });
     steps.retain(|planned| suite == Suite::Soak || planned.part != SOAK_ONLY);
     steps.sort_by_key(|planned| planned.part);
-    steps.into_iter().map(with_shipped_server).collect()
+
+    let mut steps: Vec<_> = steps.into_iter().map(with_shipped_server).collect();
+    // The soak draws seeds of its own.
+    if suite == Suite::ReleaseCheck {
+        steps.extend(simulations::release_steps(env!("CARGO_PKG_VERSION")));
+    }
+    steps
 }
 
 fn with_shipped_server(planned: PlannedStep) -> PlannedStep {

@@ -33,6 +33,7 @@ mod process_group;
 mod quick;
 pub(crate) mod release_check;
 mod runner;
+mod simulations;
 pub(crate) mod soak;
 mod step;
 
@@ -109,9 +110,7 @@ pub(crate) fn simulate_seed(arguments: &[String]) -> Result<(), String> {
     let [seed, options @ ..] = arguments else {
         return Err("usage: cargo xtask sim SEED [option...]".to_owned());
     };
-    let mut command = Command::new("cargo");
-    command
-        .args(["run", "--release", "-p", "oxkeeper-sim", "--", "--from", seed, "--seeds", "1"])
-        .args(options);
+    let mut command = Command::new(simulations::COMMAND[0]);
+    command.args(&simulations::COMMAND[1..]).args(["--from", seed, "--seeds", "1"]).args(options);
     execute(&mut command)
 }

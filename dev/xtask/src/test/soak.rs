@@ -8,7 +8,7 @@ use std::path::Path;
 use super::builds::ARM64_BUILD;
 use super::extended::{self, Suite};
 use super::step::Step;
-use super::{black_box, checks, runner};
+use super::{black_box, checks, runner, simulations};
 use crate::arch::Arch;
 use crate::prerequisites::{ARM64, COMPILERS};
 use crate::stage::names_in;
@@ -92,7 +92,8 @@ fn select(steps: Vec<Step>, arguments: &[String]) -> Result<Vec<Step>, String> {
 fn steps(root: &Path, first_seed: u32) -> Vec<Step> {
     let seed = first_seed.to_string();
     let mut steps = vec![
-        Step::new("simulator, one server", &["cargo", "test", "--release", "-p", "oxkeeper-sim"])
+        Step::new("simulator, one server", &["cargo", "test", "--profile=assertions"])
+            .args(&["-p", "oxkeeper-sim"])
             .args(&["--test", "sim", "standalone::", "--", "--include-ignored", "--nocapture"])
             .env("OXKEEPER_SEEDS", "20000")
             .expecting_tests(),
@@ -115,14 +116,7 @@ fn steps(root: &Path, first_seed: u32) -> Vec<Step> {
     for index in 0..SIMULATOR_STEPS {
         let from = u64::from(first_seed) + index * SEEDS_PER_STEP;
         let name = format!("simulator, ensembles::{}", index + 1);
-        steps.push(
-            Step::new(&name, &["cargo", "run", "--release", "-p", "oxkeeper-sim", "--"]).args(&[
-                "--from",
-                &from.to_string(),
-                "--seeds",
-                &SEEDS_PER_STEP.to_string(),
-            ]),
-        );
+        steps.push(simulations::step(&name, from..from + SEEDS_PER_STEP));
     }
     for planned in extended::steps(root, Suite::Soak) {
         // The long forms would time out under qemu.
