@@ -11,6 +11,7 @@
 
 use crate::receive::SIGNATURE;
 use crate::stream::SnapshotStream;
+use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::jute::Write as _;
@@ -19,7 +20,7 @@ use oxkeeper_store::recovery::Replay;
 use oxkeeper_store::snapshot::SnapshotReader;
 use oxkeeper_store::{OpenError, Store};
 use oxkeeper_tree::body_scanner::BodyScanner;
-use oxkeeper_zab::packet::encode_milestones;
+use oxkeeper_zab::packet::{decode_milestones, encode_milestones};
 use oxkeeper_zab::{PacketKind, SyncJob, SyncPlan, plan_from_log};
 use std::io::{self, BufRead};
 use std::sync::{Mutex, MutexGuard};
@@ -383,14 +384,14 @@ fn send_snapshot(
     };
 
     let log = if let Some(SnapshotStream { zxid, chunks, .. }) = stream {
-        announce_snapshot(zxid, job, out)?;
+        announce_snapshot(store, zxid, job, out)?;
         for chunk in chunks {
             (out.send)(&chunk?).map_err(SyncError::Link)?;
         }
         None
     } else {
         let StoredSnapshot { zxid, reader, log } = file.map_or_else(open, Ok)?;
-        announce_snapshot(zxid, job, out)?;
+        announce_snapshot(store, zxid, job, out)?;
         send_file(zxid, reader, out)?;
         log
     };
@@ -399,11 +400,30 @@ fn send_snapshot(
     Ok(log)
 }
 
-fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut SyncWriter<'_>) -> Result<(), SyncError> {
+fn announce_snapshot(
+    store: &Mutex<Store>,
+    zxid: Zxid,
+    job: &SyncJob,
+    out: &mut SyncWriter<'_>,
+) -> Result<(), SyncError> {
     info!("Sending the snapshot {zxid} to a learner whose last zxid is {}", job.peer_last);
     out.last = zxid;
-    out.packet(PacketKind::SNAP, zxid, job.epoch_starts.as_deref())?;
+    out.packet(PacketKind::SNAP, zxid, epoch_starts(store, job, zxid).as_deref())?;
     out.flush()
+}
+
+/// Returns the data of SNAP: the first transaction of each epoch in the snapshot.
+fn epoch_starts(store: &Mutex<Store>, job: &SyncJob, snapshot: Zxid) -> Option<Bytes> {
+    let mut starts = decode_milestones(Some(job.epoch_starts.as_ref()?));
+
+    // The tree may have got the first transaction of the leader's epoch after the job was made. The
+    // learner never sees that transaction. Without an entry it would take the epoch for one without
+    // writes, and as a leader would refuse members that have committed some (`committed-stays`).
+    let first = Zxid::new(snapshot.epoch(), 1);
+    if first <= snapshot && first > job.through && starts.last().is_some_and(|it| it.zxid < first) {
+        starts.push(Milestone { zxid: first, mark: lock(store).mark_at(first) });
+    }
+    Some(encode_milestones(&starts))
 }
 
 /// A snapshot file, and the log between it and the transactions in memory.

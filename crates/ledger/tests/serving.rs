@@ -1,6 +1,7 @@
 //! Synchronising a learner from the leader's log or from a snapshot, in bounded memory. The
 //! allocator counts for the whole process, so the tests run one at a time.
 
+use bytes::BytesMut;
 use oxkeeper_ledger::{
     Ledger, LedgerOptions, MAX_LOG_BYTES, ReplayTarget, SharedTree, SnapshotReceiver,
     SnapshotStream, StepOutcome, SyncError, SyncOutcome, SyncResources, open, replay_to,
@@ -14,7 +15,8 @@ use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
 use oxkeeper_store::{Directories, Disk, DiskRef, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
-use oxkeeper_zab::{DiskStep, SyncJob, SyncPlan};
+use oxkeeper_zab::packet::{decode_milestones, encode_milestones};
+use oxkeeper_zab::{DiskStep, Packet, SyncJob, SyncPlan};
 use peak_alloc::PeakAlloc;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -321,6 +323,7 @@ fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
 /// A leader that is not established may need this learner for its quorum.
 #[test]
 fn a_tree_that_may_hold_uncommitted_transactions_is_streamed_if_no_snapshot_file_is_left() {
+    let _serial = SERIAL.lock();
     let leader = Leader::new(40, 100);
     let disk: DiskRef = Arc::new(leader.disk.clone());
     disk.remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
@@ -334,6 +337,40 @@ fn a_tree_that_may_hold_uncommitted_transactions_is_streamed_if_no_snapshot_file
     let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
     let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
     assert_eq!(served.unwrap(), SyncOutcome { plan: SyncPlan::Snap, last: leader.last });
+}
+
+#[test]
+fn a_snapshot_names_the_start_of_an_epoch_that_began_after_the_job() {
+    let _serial = SERIAL.lock();
+    let leader = Leader::new(40, 100);
+    let origin = Milestone::default();
+    let first = Milestone::of(at(1), &txn(at(1), 100));
+
+    // The second job was made when the first transaction was proposed, but not committed.
+    for (listed, snapshot, expected) in [
+        (&[origin][..], at(7), &[origin, first][..]),
+        (&[origin, first], at(7), &[origin, first]),
+        (&[origin], Zxid::ZERO, &[origin]),
+        (&[], at(7), &[]),
+    ] {
+        let mut take = |_| {
+            let mut tree = Tree::new(TreeOptions::default());
+            tree.set_last_zxid(snapshot);
+            Ok(SnapshotStream::buffered(&mut tree))
+        };
+        let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
+        let epoch_starts = Some(encode_milestones(listed));
+        let job = SyncJob { must_snap: true, epoch_starts, ..job(Zxid::ZERO, Zxid::ZERO) };
+
+        let mut sent = BytesMut::new();
+        let served = sync_learner(&leader.store, &job, resources, &mut |piece| {
+            sent.extend_from_slice(piece);
+            Ok(())
+        });
+        assert_eq!(served.unwrap().last, snapshot);
+        let snap = Packet::decode(&mut sent, 1024).unwrap().unwrap();
+        assert_eq!(decode_milestones(snap.data.as_deref()), expected);
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::quorums::is_quorum_of;
 use crate::server_parts::Recovery;
 use crate::trace::trace;
 use bytes::Bytes;
+use oxkeeper_proto::lineage::EpochStart;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
 use oxkeeper_zab::{Config, Role, Sid};
@@ -631,7 +632,7 @@ impl ClusterOracle {
     /// Checks the history of a member that begins to serve: the list or a prefix of it, and for a
     /// leader all of it.
     fn serving(&mut self, member: usize, serving: &Serving) {
-        let Serving { role, epoch, last: zxid, digest, ref config } = *serving;
+        let Serving { role, epoch, last: zxid, digest, ref config, .. } = *serving;
         if role == Role::Leading {
             self.leaders_established += 1;
             let leader = *self.leaders.entry(epoch).or_insert(member);
@@ -686,6 +687,7 @@ impl ClusterOracle {
             self.commit(member, zxid, &payload);
         }
         self.assert_same_digest(member, zxid, digest);
+        self.assert_epochs_listed(member, serving);
 
         if config.version > self.config.version {
             // A proposed configuration, even if only this server has it, is committed with the
@@ -703,6 +705,19 @@ impl ClusterOracle {
                     "the end of a history that a new ensemble began with,",
                 );
             }
+        }
+    }
+
+    /// Checks that a member does not take an epoch of its history for one without writes. As a
+    /// leader, it would refuse the members that have them.
+    fn assert_epochs_listed(&self, member: usize, serving: &Serving) {
+        for (zxid, _) in self.committed.range(..=serving.last).filter(|(it, _)| it.counter() == 1) {
+            assert_ne!(
+                serving.epoch_starts.start_of_epoch(zxid.epoch()),
+                EpochStart::Absent,
+                "member {member}: the epoch of {zxid} is missing in {:?}",
+                serving.epoch_starts
+            );
         }
     }
 

@@ -20,7 +20,7 @@ use oxkeeper_ledger::{
     write_config_znode,
 };
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::{SessionId, Standing, Zxid};
+use oxkeeper_proto::{EpochStarts, SessionId, Standing, Zxid};
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, SliceLimits};
 use oxkeeper_replica::execution::apply::{Commit, Outcome, apply};
@@ -158,6 +158,8 @@ pub(crate) struct Serving {
     pub digest: u64,
     /// The active configuration.
     pub config: Config,
+    /// The first transaction of each epoch, as far as it records them.
+    pub epoch_starts: EpochStarts,
 }
 
 /// A running member.
@@ -973,6 +975,7 @@ impl Effects for Member {
                 last: self.tree.last_zxid(),
                 digest: self.tree.digest(),
                 config,
+                epoch_starts: peer.milestones_to_persist().unwrap_or_default().1,
             };
             self.events.push(Event::Serving(Box::new(serving)));
         }
