@@ -23,7 +23,7 @@
 //! | disks | write and fsync errors, slow or full disks, corruption, separate log disks |
 //! | files | wiped, outdated or foreign directories; files deleted at run time, and power loss during their repair |
 //! | processes | crashes, pauses, slow transactions, clock drift and jumps, a model of ZooKeeper taking over |
-//! | network | one-way and two-way partitions, resets, blocked quorum ports, latency, sudden delay, limited bandwidth, a firewall that forgets idle connections |
+//! | network | one-way and two-way partitions, resets, blocked quorum ports, latency, one distant voter, sudden delay, limited bandwidth, the send queue with its overtaking and dropping, a firewall that forgets idle connections |
 //! | clients | delayed requests of moved sessions, connection limits |
 //! | operations | reconfiguration, automatic scaling, server replacement, leadership transfer |
 //!
@@ -33,7 +33,8 @@
 //! in twelve makes some faults ten times as frequent, so that they overlap with recovery.
 //!
 //! Simulated data loss affects one server at a time, and never the only copy. Where an operator
-//! must decide, a simulated operator follows the advice in the server's log.
+//! must decide, a simulated operator follows the advice in the server's log. Members with corrupt,
+//! deleted or foreign files are wiped before convergence is checked.
 //!
 //! The simulator checks that:
 //!
@@ -51,19 +52,28 @@
 //! - Every disconnect has a permitted reason (`dev/sim/src/cluster/disconnects.rs`).
 //! - Reads, watches, ephemerals, containers and TTL znodes match a simple reference model
 //!   (`dev/sim/src/model.rs`).
-//! - All servers converge once the faults are repaired.
+//! - Every exit and failed start names a fault that was injected on that server
+//!   (`dev/sim/src/cluster/exits.rs`).
+//! - All servers converge once the faults are repaired, unless no quorum can elect a leader
+//!   (`dev/sim/src/cluster/stuck_runs.rs`).
 //!
 //! For a sample of faults, the simulator leaves the fault in place and checks that a connected
 //! quorum resumes committing (`dev/sim/src/cluster/recovery.rs`). It must do so within `syncLimit`
 //! plus two ticks and 5 s. If a server was joining, `initLimit` replaces `syncLimit`. Each broken
-//! path of a partial partition adds another 5 s. Partial partitions with quorum groups or a blocked
-//! port are exempt.
+//! path of a partial partition adds another 5 s, and `dev/sim/src/cluster/known_delays.rs` has
+//! three rare exceptions. Recovery is not timed with an oracle, a short epoch counter, bad files, a
+//! full disk, a reload or a pending configuration.
 //!
-//! Each simulator run ends with one isolated fault, to check a documented availability guarantee
+//! About half of the runs end with one isolated fault, to check a documented availability guarantee
 //! (`dev/sim/src/cluster/quiet_phase.rs`). For example, a 500 ms pause, one bad link or a slow
 //! write must cause no election, and an unresponsive leader must be replaced within 1.5 s. Before
 //! that fault, every member must hold a lease. Some runs also restart an observer across a leader
 //! change; only there does the network repeat old votes on new connections, as real servers do.
+//! This quiet phase needs leases, no oracle, a full epoch counter, a `syncLimit` of 1.5 s or more,
+//! and an ensemble that tolerates the failure of any voter.
+//!
+//! The report counts the runs that use each excuse, and `docs/internals/testing.md` lists what is
+//! not simulated.
 
 #![forbid(unsafe_code)]
 
