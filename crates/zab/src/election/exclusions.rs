@@ -104,11 +104,12 @@ impl Exclusions {
 
     /// Returns whether this is a vote for this server from before it was emptied or restored: the
     /// vote claims an epoch and a zxid that this server no longer has. Others may still pass it on,
-    /// and it would outrank a voter that has the data.
+    /// and it would outrank a voter that has the data. It does so by its epoch alone, so that also
+    /// holds if the lost files had no transaction.
     pub(crate) fn is_for_lost_data(&self, vote: &Vote) -> bool {
         vote.leader == self.me
             && vote.peer_epoch > 0
-            && self.own.is_some_and(|own| own.epoch == 0 && vote.zxid > own.zxid)
+            && self.own.is_some_and(|own| own.epoch == 0 && (vote.zxid > own.zxid || own.zxid == 0))
     }
 
     /// Sets the zxid to which this server was restored; `None` once it has joined an ensemble.

@@ -784,3 +784,12 @@ fn an_emptied_server_withdraws_the_vote_of_its_previous_process() {
     election.notification(1010, Sid(3), notification(Looking, 2, CANDIDATE.zxid, 4, 1));
     assert_eq!(sent(&mut election), [1, 3].map(|to| (to, Looking, 2, 0, 5, 0)));
 }
+
+/// Its files were of an ensemble without writes. A voter that refuses them would never agree.
+#[test]
+fn an_emptied_server_withdraws_a_vote_that_has_only_an_epoch() {
+    let mut election = looking(3, Candidate { zxid: 0, epoch: 0, has_gap: false });
+    outputs(&mut election);
+    election.notification(1010, Sid(1), notification(Looking, 3, 0, 7, 3));
+    assert_eq!(sent(&mut election), [1, 2].map(|to| (to, Looking, 3, 0, 8, 0)));
+}
