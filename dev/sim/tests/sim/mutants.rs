@@ -39,6 +39,7 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
         Mutant::OwnerForgotten => {
             &[(FaultKind::StuckRequests, 100), (FaultKind::ConnectionReset, 2000)]
         }
+        Mutant::SyncNotConfirmed => &[(FaultKind::Isolation, 200)],
         Mutant::PostponedByTicks => &[(FaultKind::Pause, 300)],
         Mutant::TailPartlyRewritten => &[(FaultKind::FsyncError, 200), (FaultKind::PowerCut, 400)],
         Mutant::KeptOverSnapshot => &[(FaultKind::ConnectionReset, 150)],
