@@ -13,6 +13,10 @@ impl Cluster {
         let names_deletion =
             state.has_deleted_files && message.contains("removed while the server was running");
         let has_other_files = state.has_deleted_files || state.has_replaced_files;
+        // Nor can a start know the names of the snapshots that are gone.
+        let names_lost_snapshots = message.starts_with("No snapshot found, but there are log")
+            && state.replaced_files.iter().any(|name| name.starts_with("snapshot."));
+        let names_other_file = names_lost_snapshots || names_any(&state.replaced_files);
 
         let excuse = if reason.names_io_error() {
             Counter::ExitAfterIoError
@@ -20,7 +24,7 @@ impl Cluster {
             Counter::ExitOnFullDisk
         } else if names_any(&state.corrupt_files) {
             Counter::ExitOnCorruptFile
-        } else if names_deletion || (has_other_files && names_any(&state.replaced_files)) {
+        } else if names_deletion || (has_other_files && names_other_file) {
             Counter::ExitOnReplacedFile
         } else if is_torn_checksum(&state.disk, message) {
             Counter::TornChecksum
