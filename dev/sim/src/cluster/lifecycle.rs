@@ -265,7 +265,8 @@ impl Cluster {
 
 /// Removes the files that only Oxkeeper has, as if Java had always been there, and returns them.
 fn take_oxkeeper_files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
-    let is_oxkeeper = |name: &str| name == "oxkeeper.epochs";
+    // Its temporary file alone would look like a rename that has lost the record.
+    let is_oxkeeper = |name: &str| name.ends_with("oxkeeper.epochs");
     let oxkeeper_files =
         read_files(disk).into_iter().filter(|(name, _)| is_oxkeeper(name)).collect();
     remove_files(disk, is_oxkeeper);
