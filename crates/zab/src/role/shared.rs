@@ -277,8 +277,8 @@ impl Shared {
         self.before_truncation.take_if(|(before, _)| step > *before);
 
         // `currentEpoch` is written only behind a leader's history, so this server now has all that
-        // was ever committed. That holds even if the role has ended, as a restart would find too.
-        // No other barrier proves it (`gap-has-no-vote`).
+        // was ever committed. That holds even if the role has ended. No other barrier proves it
+        // (`gap-has-no-vote`).
         if self.epochs.handle_barrier_done(step) {
             self.standing = Standing::Whole;
         }

@@ -18,9 +18,12 @@ impl Cluster {
             && state.replaced_files.iter().any(|name| name.starts_with("snapshot."));
         let names_other_file = names_lost_snapshots || names_any(&state.replaced_files);
 
-        let excuse = if reason.names_io_error() {
+        // A failed write or a full disk must not be reported as corruption.
+        let is_disk_error = !matches!(reason, ExitReason::Corrupt(_));
+
+        let excuse = if is_disk_error && reason.names_io_error() {
             Counter::ExitAfterIoError
-        } else if state.is_full && reason.names_full_disk() {
+        } else if is_disk_error && state.is_full && reason.names_full_disk() {
             Counter::ExitOnFullDisk
         } else if names_any(&state.corrupt_files) {
             Counter::ExitOnCorruptFile
