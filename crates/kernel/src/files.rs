@@ -22,19 +22,23 @@ pub const ATOMIC_PIPE_BYTES: usize = libc::PIPE_BUF;
 /// deletes that file and then fails, so the caller must not remove `temporary` afterwards.
 ///
 /// # Errors
-/// The rename fails. If `path` is gone, the error names `temporary`. Otherwise that is removed.
+/// The rename fails. If `path` may be gone, the error names `temporary`. Otherwise that is removed.
 pub fn replace(temporary: &Path, path: &Path) -> io::Result<()> {
     // If the first attempt has deleted the file, its name may be free now.
     let rename = || fs::rename(temporary, path);
     let Err(error) = rename().or_else(|_| rename()) else { return Ok(()) };
 
-    // Open the file, because its attributes may still be cached after it was deleted.
-    if File::open(path).is_ok() {
+    if !may_have_deleted(&error, path) {
         let _ = fs::remove_file(temporary);
         return Err(error);
     }
     let remedy = format!("rename {} to {}", temporary.display(), path.display());
     Err(io::Error::new(error.kind(), format!("{error}; to keep the new content, {remedy}")))
+}
+
+fn may_have_deleted(error: &io::Error, path: &Path) -> bool {
+    // SMB fails with EACCES, and the deleted file stays readable until everybody has closed it.
+    error.kind() == io::ErrorKind::PermissionDenied || File::open(path).is_err()
 }
 
 /// Returns the size of the largest folio, the unit of the Linux page cache. [`evict`] drops only
@@ -276,7 +280,7 @@ mod tests {
     use std::os::unix::fs::FileExt as _;
 
     #[test]
-    fn a_failed_replacement_is_kept_only_if_the_file_is_gone() {
+    fn a_failed_replacement_is_kept_only_if_the_file_may_be_gone() {
         let directory = tempfile::tempdir().unwrap();
         let temporary = directory.path().join("new");
         fs::write(&temporary, "new").unwrap();
@@ -288,6 +292,7 @@ mod tests {
         fs::create_dir(&occupied).unwrap();
         replace(&temporary, &occupied).unwrap_err();
         assert!(!temporary.exists());
+        assert!(may_have_deleted(&io::ErrorKind::PermissionDenied.into(), &occupied));
     }
 
     #[test]
