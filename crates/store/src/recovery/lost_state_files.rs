@@ -7,7 +7,7 @@
 
 use super::{Corrupt, OpenError, corrupt};
 use crate::disk::atomic_file::replacement_path;
-use crate::disk::{DiskRef, is_unreachable};
+use crate::disk::{DiskRef, OpenMode, is_unreachable};
 use crate::names::{ACCEPTED_EPOCH, EPOCH_RECORD, LOG_DIRECTORY, MEMBERS};
 use std::io;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub fn check_state_files(disk: &DiskRef, directory: &Path) -> Result<(), OpenErr
     // `currentEpoch` is not needed: `oxkeeper.epochs` has its number whenever it is replaced.
     for name in [ACCEPTED_EPOCH, EPOCH_RECORD, LOG_DIRECTORY, MEMBERS] {
         let path = directory.join(name);
-        let Err(error) = disk.read(&path) else { continue };
+        let Err(error) = check_readable(disk, &path) else { continue };
         let replacement = replacement_path(directory, name);
         let was_being_replaced =
             disk.exists(&replacement).map_err(|error| OpenError::Io(replacement.clone(), error))?;
@@ -34,6 +34,14 @@ pub fn check_state_files(disk: &DiskRef, directory: &Path) -> Result<(), OpenErr
         }
     }
     Ok(())
+}
+
+fn check_readable(disk: &DiskRef, path: &Path) -> io::Result<()> {
+    // On SMB, a deleted file stays readable until everybody has closed it.
+    if disk.open(path, OpenMode::Read)?.is_unlinked() {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    disk.read(path).map(drop)
 }
 
 fn refusal(path: &Path, replacement: &Path) -> Corrupt {
