@@ -56,6 +56,8 @@ struct MemberState {
     applied: Zxid,
     /// Whether it serves, so that what it applies is committed.
     serves: bool,
+    /// Whether it has connected to an observer master since it last began to serve.
+    is_joining_observer_master: bool,
 }
 
 /// Tracks and checks the state of an ensemble.
@@ -403,8 +405,15 @@ impl ClusterOracle {
                     "member {member} has promised epoch {epoch} twice"
                 );
             }
-            Event::Serving(serving) => self.serving(member, &serving),
+            Event::Serving(serving) => {
+                self.members[member].is_joining_observer_master = false;
+                self.serving(member, &serving);
+            }
         }
+    }
+
+    pub(crate) fn note_observer_master(&mut self, member: usize) {
+        self.members[member].is_joining_observer_master = true;
     }
 
     fn appended(&mut self, member: usize, zxid: Zxid, payload: Bytes) {
@@ -432,12 +441,10 @@ impl ClusterOracle {
     }
 
     fn truncated(&mut self, member: usize, to: Zxid) {
-        let is_observer = !self.config.is_voter(Sid(member as i64 + 1));
         let state = &mut self.members[member];
 
         // As in ZooKeeper, an observer master that lags truncates an observer below its snapshot.
-        if self.has_observer_masters && is_observer && to < state.base && !state.has_replaced_files
-        {
+        if state.is_joining_observer_master && to < state.base && !state.has_replaced_files {
             let in_snapshot = self.committed.range(to.next()..=state.base);
             state.log.extend(in_snapshot.map(|(zxid, payload)| (*zxid, payload.clone())));
             state.base = to;

@@ -42,8 +42,10 @@ pub enum Obstacle {
     LeaderLacksCommits {
         /// The leader.
         leader: Sid,
-        /// The last transaction that is committed here.
-        last_committed: Zxid,
+        /// The last transaction that this server must keep.
+        last: Zxid,
+        /// Whether it is known to be committed. Right after a restore, the whole log is kept.
+        is_committed: bool,
         /// The current epoch here.
         epoch: i64,
     },
@@ -114,9 +116,10 @@ impl Obstacle {
                 "the vote of server {sid} does not count, since its files are new, copied or \
                  incomplete, and there is no quorum without it"
             ),
-            Self::LeaderLacksCommits { leader, last_committed, epoch } => format!(
-                "this server cannot join: it has committed {last_committed} (epoch {epoch}), which the \
-                 ensemble led by {leader} lacks. Its data is unchanged"
+            Self::LeaderLacksCommits { leader, last, is_committed, epoch } => format!(
+                "this server cannot join: it has {} {last} (epoch {epoch}), which the ensemble led \
+                 by {leader} lacks. Its data is unchanged",
+                if is_committed { "committed" } else { "logged" }
             ),
             Self::AcceptedLaterEpoch { leader, offered, promised } => format!(
                 "this server cannot join: leader {leader}'s epoch, {offered:x}, is lower than the \

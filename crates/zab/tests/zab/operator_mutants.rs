@@ -73,8 +73,12 @@ fn a_leader_that_alone_logged_the_first_write_after_a_restore_keeps_and_names_it
 
     assert_eq!(cluster.roles(), [Following, Leading, Looking]);
     let obstacle = cluster.peers[2].waiting(cluster.now_ms).unwrap().obstacle;
-    let expected =
-        Obstacle::LeaderLacksCommits { leader: Sid(2), last_committed: write, epoch: 1003 };
+    let expected = Obstacle::LeaderLacksCommits {
+        leader: Sid(2),
+        last: write,
+        is_committed: false,
+        epoch: 1003,
+    };
     assert_eq!(obstacle, Some(expected));
 }
 

@@ -9,7 +9,7 @@ use oxkeeper_zab::ElectionCause;
 
 /// A server whose links were reset waits this long for a leader.
 const AFTER_RESET_MS: u64 = 1000;
-/// A reloaded server waits this long for a leader.
+/// A reloaded server that reaches neither a leader nor a quorum waits this long.
 const AFTER_RELOAD_MS: u64 = 5000;
 /// Fronts meet the deadlines of a lease early by up to this time.
 const EARLY_MS: u64 = 20;
@@ -104,13 +104,13 @@ impl Cluster {
             contact.reloaded_ms = None;
         }
 
+        let is_isolated_after_reload =
+            contact.reloaded_ms.is_some_and(|at_ms| now_ms >= at_ms + AFTER_RELOAD_MS)
+                && peer.isolated_for_ms(now_ms) >= AFTER_RELOAD_MS;
         let server_reasons = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
-            (
-                contact.reloaded_ms.is_some_and(|at_ms| now_ms >= at_ms + AFTER_RELOAD_MS),
-                "no leader after a reload",
-            ),
+            (is_isolated_after_reload, "neither a leader nor a quorum after a reload"),
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (

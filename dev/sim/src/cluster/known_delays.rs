@@ -28,9 +28,12 @@ impl KnownDelays {
         let MemberOptions { init_limit, sync_limit, tick_ms, .. } = cluster.options;
         let joining_ms = u64::from(init_limit - sync_limit) * tick_ms;
 
+        let is_voter = |host: usize| cluster.oracle.config().is_voter(sid_of(host));
+
         // Votes that were sent before a leader paused can still make a server join it.
         let is_hung = |link: &Link| {
             link.open[1]
+                && is_voter(link.learner.0)
                 && !cluster.hosts[link.learner.0].is_serving()
                 && cluster.hosts[link.leader.0].paused_until_ms > cluster.now.mono_ms
         };
@@ -44,7 +47,8 @@ impl KnownDelays {
                 host.pending_connects.first().and_then(|(_, to, _)| host.unjoined.get(to));
             began_ms.is_some_and(|at_ms| cluster.now.mono_ms > at_ms + CONNECT_TIMEOUT_MS * 3 / 2)
         };
-        if self.leaderless.iter().any(|host| connects_for_longer(&cluster.hosts[*host])) {
+        let mut voters = self.leaderless.iter().filter(|host| is_voter(**host));
+        if voters.any(|host| connects_for_longer(&cluster.hosts[*host])) {
             self.extra_ms.insert(Counter::GrownConnectTimeout, joining_ms);
         }
 
@@ -71,13 +75,20 @@ impl Cluster {
             !self.hosts[leader].is_port_blocked && is_quorum_of(config, reaches)
         };
 
-        let is_heard = |host: usize| hosts().any(|it| it != host && !self.is_partitioned(host, it));
-        let stranded = hosts()
-            .filter(|host| config.is_voter(sid_of(*host)) && is_heard(*host) && !is_viable(*host));
-
-        let is_avoided = |(sid, at_ms): (&Sid, &u64)| {
-            self.now.mono_ms < at_ms + AVOIDANCE_MS && is_viable(sid.0 as usize - 1)
+        // A voter avoids a server only after its attempt to join that server has ended.
+        let is_avoided = |leader: usize| {
+            hosts().filter(|host| config.is_voter(sid_of(*host))).any(|host| {
+                let Host { member, unjoined, .. } = &self.hosts[host];
+                let upstream = member.as_ref().and_then(|member| member.peer().upstream());
+                let dialled_ms = unjoined.get(&sid_of(leader));
+                upstream != Some(sid_of(leader))
+                    && dialled_ms.is_some_and(|at_ms| self.now.mono_ms < at_ms + AVOIDANCE_MS)
+            })
         };
-        stranded.count() >= 2 && self.hosts.iter().flat_map(|host| &host.unjoined).any(is_avoided)
+
+        let avoided = || hosts().filter(|host| config.is_voter(sid_of(*host)) && is_avoided(*host));
+        let is_heard = |host: usize| hosts().any(|it| it != host && !self.is_partitioned(host, it));
+        let stranded = avoided().filter(|host| is_heard(*host) && !is_viable(*host));
+        stranded.count() >= 2 && avoided().any(is_viable)
     }
 }

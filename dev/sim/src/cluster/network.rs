@@ -317,6 +317,10 @@ impl Cluster {
             return self.deliver_inputs(host, vec![Input::LinkDown { link }]);
         }
 
+        if port == LearnerPort::Observers {
+            self.oracle.note_observer_master(host);
+        }
+
         let id = self.next_link;
         self.next_link += 1;
         let number = LinkId(id);

@@ -55,13 +55,14 @@ impl Cluster {
         let mut voters: Vec<Voter<'_>> = (0..self.hosts.len()).filter_map(voter).collect();
 
         let is_all_running = voters.len() == self.hosts.len();
-        let is_split = is_all_running && self.has_pending_config() && !can_elect(&voters);
+        let is_electing = is_all_running && !self.hosts.iter().any(Host::is_serving);
+        let is_split = is_electing && self.has_pending_config() && !can_elect(&voters);
         let has_lost_member = voters.iter().any(|it| !has_data(it.sid));
         voters.retain(|it| has_data(it.sid));
 
         let excuse = if is_split {
             Counter::StuckInReconfiguration
-        } else if is_all_running && has_lost_member && !can_elect(&voters) {
+        } else if is_electing && has_lost_member && !can_elect(&voters) {
             Counter::StuckWithoutData
         } else {
             let seed = self.scenario.seed;

@@ -188,12 +188,11 @@ impl Following {
         // leader may well have the restore point, so naming that would mislead.
         let restore_point = shared.history.epoch_starts().restore_point();
         let committed = shared.history.last_committed_on_disk().map(|committed| committed.zxid);
-        let at = committed
-            .filter(|zxid| Some(*zxid) != restore_point)
-            .unwrap_or(shared.history.last_logged());
+        let committed = committed.filter(|zxid| Some(*zxid) != restore_point);
         shared.report_obstacle(Obstacle::LeaderLacksCommits {
             leader: self.leader,
-            last_committed: at,
+            last: committed.unwrap_or(shared.history.last_logged()),
+            is_committed: committed.is_some(),
             epoch: shared.epochs.current(),
         });
         Err(RoleEnd::LeaderLacksCommits)
