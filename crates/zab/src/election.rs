@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | the followers disconnect | the leader steps down within a tick | immediately |
 //! | a vote arrives before the receiver is LOOKING | resent after 200 or 400 ms | resent in reply to a worse vote |
-//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree |
+//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree; doubles after repeated splits |
 //! | a later round starts during that wait | ignored | joined |
 //! | reconnecting to a new leader | every 100 ms | after 10, 20, 40, 80, then 100 ms |
 //! | DNS does not answer | last address used after the resolver's timeout | after 250 ms |
@@ -39,6 +39,7 @@
 
 mod decision;
 pub(crate) mod exclusions;
+mod final_wait;
 mod leader_detector;
 mod original_vote;
 mod other_ensembles;
@@ -56,6 +57,7 @@ use crate::wire::notification::{
 };
 use crate::wire::vote::{PeerState, Vote};
 use bytes::Bytes;
+use final_wait::FinalWait;
 use leader_detector::LeaderDetector;
 use log::{info, warn};
 use original_vote::OriginalVote;
@@ -222,6 +224,7 @@ pub struct Election {
     /// voter's history has a gap.
     seen_voters: BTreeMap<Sid, bool>,
     pub(crate) exclusions: Exclusions,
+    final_wait: FinalWait,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
@@ -278,6 +281,7 @@ impl Election {
             other_ensembles: OtherEnsembles::default(),
             seen_voters: BTreeMap::new(),
             exclusions: Exclusions::new(me),
+            final_wait: FinalWait::default(),
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
             is_urgent: false,
@@ -477,6 +481,7 @@ impl Election {
         if let Phase::Decided { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
             self.exclusions.record_established(vote.leader);
+            self.final_wait = FinalWait::default();
         }
     }
 
@@ -839,9 +844,8 @@ impl Election {
 
         self.received.insert(from, vote);
         if self.has_quorum(&self.received, &self.proposal) {
-            self.phase = Phase::Finalizing {
-                until_ms: now_ms.saturating_add(self.options.finalize_wait_ms),
-            };
+            let wait_ms = self.final_wait.duration_ms(self.options.finalize_wait_ms);
+            self.phase = Phase::Finalizing { until_ms: now_ms.saturating_add(wait_ms) };
             self.decide_early();
         }
     }

@@ -77,6 +77,15 @@ impl Election {
             && self.received.get(&from).is_some_and(|last| last.agrees_with(&self.proposal))
     }
 
+    /// Records that voters have left the leader of the decision. That is a split only if there is a
+    /// better candidate. Otherwise a longer wait would just delay the next attempt.
+    pub(crate) fn record_changed_votes(&mut self) {
+        let decided = self.vote().rank();
+        if self.offers.iter().any(|(sid, (epoch, zxid))| (*epoch, *zxid, *sid) > decided) {
+            self.final_wait.record_split();
+        }
+    }
+
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.
     pub(crate) fn is_supporter(&self, sid: Sid) -> bool {
         self.supporters.contains(&sid)

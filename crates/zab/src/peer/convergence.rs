@@ -89,8 +89,9 @@ impl Peer {
         !following.is_observer() && election.exclusions.is_rejected_by(following.upstream())
     }
 
-    /// Tells the election if the role is about to end because of the leader's quorum port.
-    pub(super) fn record_unreachable_leader(&mut self, now_ms: u64, reason: RoleEnd) {
+    /// Tells the election if the role is about to end because of the leader's quorum port, or
+    /// because votes have changed.
+    pub(super) fn record_failed_leader(&mut self, now_ms: u64, reason: RoleEnd) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
             // A proxy without a backend accepts connections and closes them at once.
@@ -118,11 +119,11 @@ impl Peer {
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
 
-        if let Some(leader) = self.upstream()
-            && is_unreachable
-            && let Some(election) = &mut self.election
-        {
+        let (Some(leader), Some(election)) = (self.upstream(), &mut self.election) else { return };
+        if is_unreachable {
             election.exclusions.record_unreachable(now_ms, leader);
+        } else if matches!(reason, RoleEnd::LeaderSteppedDown | RoleEnd::VotersLeft) {
+            election.record_changed_votes();
         }
     }
 }

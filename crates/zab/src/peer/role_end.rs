@@ -18,7 +18,7 @@ impl Peer {
         self.leaderless.get_or_insert((now_ms, reason.cause()));
 
         // These steps read the role, its lease and its vote, so they come first.
-        self.record_unreachable_leader(now_ms, reason);
+        self.record_failed_leader(now_ms, reason);
         let pause_ms = self.prepare_next_election(reason);
         self.record_role_end(now_ms);
 

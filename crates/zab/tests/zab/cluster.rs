@@ -1,4 +1,4 @@
-//! Three peers on a network with one-way partitions, delay and process pauses.
+//! Peers, usually three, on a network with one-way partitions, delay and process pauses.
 
 use bytes::Bytes;
 use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
@@ -19,7 +19,7 @@ type End = (usize, LinkId);
 pub(crate) struct Cluster {
     pub peers: Vec<Peer>,
     pub now_ms: u64,
-    pub listens: [bool; 3],
+    pub listens: Vec<bool>,
     /// Members whose quorum port drops new connections.
     pub blocked: BTreeSet<usize>,
     /// The member that can still connect to them.
@@ -33,7 +33,7 @@ pub(crate) struct Cluster {
     /// Members that do not run.
     pub paused: BTreeSet<usize>,
     /// What waits for each member.
-    inputs: [VecDeque<Input>; 3],
+    inputs: Vec<VecDeque<Input>>,
     /// The member that says as little as Java's.
     java: Option<usize>,
     pub dies_when_named: bool,
@@ -41,6 +41,8 @@ pub(crate) struct Cluster {
     pub old: Option<usize>,
     /// Half a round trip.
     pub delay_ms: u64,
+    /// The further delay of some members' links. Between two of them, the longer one counts.
+    pub distant: BTreeMap<usize, u64>,
     /// How long a quorum connection takes to authenticate.
     pub handshake_ms: u64,
     /// Directions in which a PROPOSAL blocks its connection permanently.
@@ -90,12 +92,11 @@ impl Cluster {
         cluster
     }
 
-    /// Returns three peers that have not exchanged a message yet.
+    /// Returns peers that have not exchanged a message yet.
     pub(crate) fn from_peers(peers: Vec<Peer>) -> Self {
         Self {
-            peers,
             now_ms: 0,
-            listens: [false; 3],
+            listens: vec![false; peers.len()],
             blocked: BTreeSet::new(),
             exempt: None,
             proxied: None,
@@ -103,11 +104,12 @@ impl Cluster {
             next_link: 1,
             muted: BTreeSet::new(),
             paused: BTreeSet::new(),
-            inputs: Default::default(),
+            inputs: peers.iter().map(|_| VecDeque::new()).collect(),
             java: None,
             dies_when_named: false,
             old: None,
             delay_ms: 0,
+            distant: BTreeMap::new(),
             handshake_ms: 0,
             black_holes: BTreeSet::new(),
             stalled: BTreeSet::new(),
@@ -115,6 +117,7 @@ impl Cluster {
             sends_snapshots: false,
             hung_disks: BTreeSet::new(),
             in_transit: BTreeMap::new(),
+            peers,
         }
     }
 
@@ -136,7 +139,7 @@ impl Cluster {
             self.now_ms += INTERVAL_MS;
             self.exchange_heartbeats();
             self.exchange();
-            for at in 0..3 {
+            for at in 0..self.peers.len() {
                 if !self.paused.contains(&at)
                     && self.peers[at].next_timer_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
                 {
@@ -152,7 +155,7 @@ impl Cluster {
         for (to, message) in self.in_transit.remove(&self.now_ms).unwrap_or_default() {
             self.deliver_after(0, to, message);
         }
-        for at in (0..3).filter(|at| !self.paused.contains(at)).collect::<Vec<_>>() {
+        for at in (0..self.peers.len()).filter(|at| !self.paused.contains(at)).collect::<Vec<_>>() {
             for heartbeat in self.peers[at].leases().tick(self.now_ms) {
                 self.send_heartbeat(at, heartbeat);
             }
@@ -162,7 +165,11 @@ impl Cluster {
     fn send_heartbeat(&mut self, from: usize, heartbeat: LeaseMessage) {
         let to = heartbeat.to().0 as usize - 1;
         if !self.is_muted(from, to) && !self.paused.contains(&to) {
-            self.deliver_after(self.delay_ms, to, Message::Heartbeat(from, heartbeat));
+            self.deliver_after(
+                self.delay_between(from, to),
+                to,
+                Message::Heartbeat(from, heartbeat),
+            );
         }
     }
 
@@ -186,7 +193,9 @@ impl Cluster {
     fn exchange(&mut self) {
         loop {
             let mut is_idle = true;
-            for at in (0..3).filter(|at| !self.paused.contains(at)).collect::<Vec<_>>() {
+            for at in
+                (0..self.peers.len()).filter(|at| !self.paused.contains(at)).collect::<Vec<_>>()
+            {
                 while let Some(output) = self.peers[at].poll() {
                     is_idle = false;
                     self.execute(at, output);
@@ -284,13 +293,17 @@ impl Cluster {
         }
     }
 
+    fn delay_between(&self, a: usize, b: usize) -> u64 {
+        self.delay_ms + self.distant.get(&a).max(self.distant.get(&b)).unwrap_or(&0)
+    }
+
     fn is_muted(&self, from: usize, to: usize) -> bool {
         self.muted.contains(&(from, to))
     }
 
     fn send(&mut self, from: usize, to: usize, input: Input) {
         if !self.is_muted(from, to) {
-            self.deliver_after(self.delay_ms, to, Message::Input(input));
+            self.deliver_after(self.delay_between(from, to), to, Message::Input(input));
         }
     }
 

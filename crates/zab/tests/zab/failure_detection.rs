@@ -283,8 +283,8 @@ fn a_leader_stays_if_no_follower_can_take_over() {
     cluster.run(1500);
     assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
     assert_eq!(
-        (cluster.listens, cluster.peers[2].is_transferring_leadership()),
-        ([false, false, true], false)
+        (cluster.listens.clone(), cluster.peers[2].is_transferring_leadership()),
+        (vec![false, false, true], false)
     );
 }
 

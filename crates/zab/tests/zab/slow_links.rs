@@ -3,7 +3,9 @@
 use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS};
 use oxkeeper_zab::lease::SessionLocation;
 use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
-use oxkeeper_zab::{AfterTransfer, Input, Role, Sid};
+use oxkeeper_zab::{
+    AfterTransfer, Config, DurableState, Input, Member, Peer, PeerOptions, Role, Sid,
+};
 
 const SYNC_LIMIT_MS: u64 = SYNC_LIMIT as u64 * TICK_MS;
 const INITIAL_ROLES: [Role; 3] = [Role::Following, Role::Following, Role::Leading];
@@ -225,5 +227,33 @@ fn a_follower_that_rejoins_reports_its_sessions_before_the_next_ping() {
         cluster.run(60);
 
         assert_eq!(cluster.peers[2].leases().earliest_expiry_ms(&session), 0, "{phase_ms}");
+    }
+}
+
+/// At some distances, the best vote reaches the winner of the others just before its final wait
+/// ends, and its followers just after that.
+#[test]
+fn a_distant_voter_with_the_best_vote_does_not_split_every_election() {
+    let member = |sid| (Sid(sid), Member::participant("localhost", 2888, 3888));
+    let config = Config::majority((1..=5).map(member).collect());
+
+    let peer = |sid| {
+        let durable = DurableState { accepted: 1, current: 1, ..DurableState::default() };
+        Peer::member(PeerOptions::new(Sid(sid)), config.clone(), durable, 0)
+    };
+
+    // With a constant wait, each of these elects forever.
+    for (winner_ms, best_ms, late_ms) in
+        [(20, 160, 80), (50, 210, 90), (70, 200, 100), (80, 220, 140)]
+    {
+        let mut cluster = Cluster::from_peers((1..=5).map(peer).collect());
+        cluster.distant.extend([(3, winner_ms), (4, best_ms)]);
+        cluster.paused.insert(4);
+        cluster.run(late_ms);
+        cluster.paused.clear();
+        cluster.run(10_000);
+
+        let elections = later_elections(&cluster);
+        assert!(!cluster.roles().contains(&Role::Looking), "{winner_ms} ms: {elections:?}");
     }
 }
