@@ -275,6 +275,8 @@ struct Link {
     activity_reports: VecDeque<ActivityReport>,
     /// The leader has named its successor on it.
     has_successor: bool,
+    /// Its learner had accepted the epoch before, so that its promise does not count.
+    has_repeated_promise: bool,
 }
 
 /// The faults of a run, each with the step before which it occurred.

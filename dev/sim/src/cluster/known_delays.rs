@@ -11,6 +11,8 @@ const AVOIDANCE_MS: u64 = 60_000;
 pub(super) struct KnownDelays {
     /// The members that had no leader before the fault.
     leaderless: Vec<usize>,
+    /// Whether a server with an open quorum port has won an election.
+    has_reachable_winner: bool,
     /// The time that each delay may add.
     extra_ms: BTreeMap<Counter, u64>,
 }
@@ -19,12 +21,26 @@ impl KnownDelays {
     pub(super) fn new(cluster: &Cluster) -> Self {
         let hosts = 0..cluster.hosts.len();
         let leaderless = hosts.filter(|host| !cluster.hosts[*host].is_serving()).collect();
-        Self { leaderless, extra_ms: BTreeMap::new() }
+        Self { leaderless, has_reachable_winner: false, extra_ms: BTreeMap::new() }
     }
 
     /// Looks for delays. `is_overdue` says that the usual bound has passed.
     pub(super) fn observe(&mut self, cluster: &Cluster, is_overdue: bool) {
-        // In these two cases initLimit replaces syncLimit.
+        // A split vote has used up the time for which a blocked leader is avoided. It wins again,
+        // and the voters wait for it with a doubled connect timeout.
+        for host in cluster.hosts.iter().filter(|host| host.is_elected()) {
+            self.has_reachable_winner |= !host.is_port_blocked;
+            if host.is_port_blocked && self.has_reachable_winner {
+                self.extra_ms.insert(Counter::ReelectedAfterSplit, 3 * CONNECT_TIMEOUT_MS);
+            }
+        }
+
+        // The experiments of the quiet phase have one fault each, which causes none of the others.
+        if cluster.is_healing {
+            return;
+        }
+
+        // In these three cases initLimit replaces syncLimit.
         let MemberOptions { init_limit, sync_limit, tick_ms, .. } = cluster.options;
         let joining_ms = u64::from(init_limit - sync_limit) * tick_ms;
 
@@ -39,6 +55,16 @@ impl KnownDelays {
         };
         if cluster.links.values().any(is_hung) {
             self.extra_ms.insert(Counter::JoinedPausedLeader, joining_ms);
+        }
+
+        // A leader cannot tell whom a voter has promised the epoch, and waits for other voters.
+        let is_uncounted = |link: &Link| {
+            link.has_repeated_promise
+                && is_voter(link.learner.0)
+                && cluster.hosts[link.leader.0].is_elected()
+        };
+        if is_overdue && cluster.links.values().any(is_uncounted) {
+            self.extra_ms.insert(Counter::RepeatedPromise, joining_ms);
         }
 
         // Each failure before the fault has doubled the connect timeout.
@@ -60,6 +86,14 @@ impl KnownDelays {
     /// Returns the longest delay, and the time that it may add.
     pub(super) fn longest(&self) -> Option<(Counter, u64)> {
         self.extra_ms.iter().map(|(delay, ms)| (*delay, *ms)).max_by_key(|(_, ms)| *ms)
+    }
+}
+
+impl Host {
+    /// Returns whether it has won an election, and does not serve yet.
+    fn is_elected(&self) -> bool {
+        !self.is_serving()
+            && self.member.as_ref().is_some_and(|it| it.peer().role() == Role::Leading)
     }
 }
 

@@ -339,6 +339,7 @@ impl Cluster {
                 stalled: [false, false],
                 activity_reports: VecDeque::new(),
                 has_successor: false,
+                has_repeated_promise: false,
             },
         );
 
@@ -487,6 +488,16 @@ impl Cluster {
 
     /// Takes the sessions in a learner's answer to a PING.
     fn note_learner_report(&mut self, host: usize, id: u64, packet: &Packet) {
+        if packet.kind == PacketKind::ACKEPOCH
+            && let Some(link) = self.links.get_mut(&id)
+            && let Some(learner) = &self.hosts[link.learner.0].member
+        {
+            let is_uncounted =
+                packet.data.as_ref().is_some_and(|data| data.starts_with(&[0xff; 4]));
+            link.has_repeated_promise =
+                is_uncounted && learner.peer().standing() == Standing::Whole;
+        }
+
         if !matches!(packet.kind, PacketKind::PING | PacketKind::SESSIONS | PacketKind::REVALIDATE)
         {
             return;

@@ -69,11 +69,8 @@ impl Cluster {
                 None => awaited = None,
             }
 
-            // The experiments of the quiet phase have one fault each, and no excuse.
             let is_overdue = self.now.mono_ms >= limit_ms;
-            if !self.is_healing {
-                delays.observe(self, is_overdue);
-            }
+            delays.observe(self, is_overdue);
             let mut extra_ms = 0;
             if is_overdue && let Some((delay, ms)) = delays.longest() {
                 self.report.note_excuse(delay);

@@ -108,6 +108,8 @@ counters! {
     RecoveryUntimed 0 "excuse: no recovery timed",
     JoinedPausedLeader 0 "excuse: slow recovery, joined a paused leader",
     GrownConnectTimeout 0 "excuse: slow recovery, grown connect timeout",
+    RepeatedPromise 0 "excuse: slow recovery, epoch accepted before",
+    ReelectedAfterSplit 0 "excuse: slow recovery, blocked leader after a split vote",
     AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
     RefusedAfterRestore 0 "excuse: member wiped after a restore",
 }
