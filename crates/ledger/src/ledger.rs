@@ -19,6 +19,7 @@ use oxkeeper_store::{AppendError, LogOptions, OpenError, Store, Synced, TxnLog};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::DiskStep;
 use std::fmt;
+use std::fmt::Display;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -481,8 +482,10 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
             "no snapshot found: the data files were removed while the server was running",
         )
     })?;
-    let mut tree = crate::load(&mut reader, options).map_err(LedgerError::new)?;
-    let end = reader.finish().map_err(LedgerError::new)?;
+    let path = reader.path().display().to_string();
+    let failed = |error: &dyn Display| LedgerError::new(format!("cannot read {path}: {error}"));
+    let mut tree = crate::load(&mut reader, options).map_err(|error| failed(&error))?;
+    let end = reader.finish().map_err(|error| failed(&error))?;
     set_snapshot_zxid(&mut tree, zxid, end.digest);
 
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
@@ -526,6 +529,22 @@ mod tests {
             .expect("nothing has to be there");
         assert!(matches!(abandoned, StepOutcome::Replaced(tree)
                 if tree.last_zxid() == LOST_HISTORY_ZXID && tree.node_count() > 0));
+    }
+
+    #[test]
+    fn a_corrupt_snapshot_is_named_wherever_it_is_corrupt() {
+        let disk: DiskRef = Arc::new(SimDisk::new());
+        let store = open(&disk).store;
+        let path = std::path::Path::new("/data/version-2/snapshot.0");
+        let content = disk.read(path).unwrap();
+        let file = disk.open(path, oxkeeper_store::disk::OpenMode::ReadWrite).unwrap();
+
+        for at in [0, 20, content.len() - 6] {
+            file.write_all_at(&[!content[at]], at as u64).unwrap();
+            let error = load_tree(&store, TreeOptions::default()).err().expect("it is corrupt");
+            assert!(error.reason.contains("/data/version-2/snapshot.0: "), "{at}: {error}");
+            file.write_all_at(&[content[at]], at as u64).unwrap();
+        }
     }
 
     fn open(disk: &DiskRef) -> oxkeeper_store::Opened<oxkeeper_tree::Tree> {

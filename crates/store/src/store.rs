@@ -145,7 +145,14 @@ impl Store {
     ) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         let Some((zxid, entry)) = found else { return Ok(None) };
         let path = self.directories.snapshots().join(entry.name);
-        Ok(Some((zxid, SnapshotReader::open(&self.disk, &path)?)))
+        let reader = SnapshotReader::open(&self.disk, &path).map_err(|error| {
+            // Callers tell an outage or a shortage of descriptors by the error number.
+            if error.raw_os_error().is_some() {
+                return error;
+            }
+            io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+        })?;
+        Ok(Some((zxid, reader)))
     }
 
     /// The length of the newest snapshot's file; 0 without one.

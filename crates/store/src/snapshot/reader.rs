@@ -13,7 +13,7 @@ use crate::disk::{DiskRef, FileReader, FileRef, OpenMode};
 use crate::names::Compression;
 use simd_adler32::Adler32;
 use std::io::{self, BufRead, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// The most bytes that are read after the body. This is enough for all sections, even with a digest
@@ -92,6 +92,7 @@ fn verify_all(
 /// Reads the uncompressed bytes after the header and sums them. Read the body (this is a
 /// [`BufRead`]) up to and including its terminator, then call [`SnapshotReader::finish`].
 pub struct SnapshotReader {
+    path: PathBuf,
     feed: Feed,
     /// The size of a chunk if no thread reads ahead.
     chunk_bytes: usize,
@@ -123,6 +124,11 @@ impl SnapshotReader {
         Self::open_ahead(disk, path, true)
     }
 
+    /// Returns the file's path, which the errors of this reader do not name.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Verifies the checksums without decoding the body, and calls `on_progress` for each piece.
     pub(crate) fn verify(self, on_progress: &dyn Fn()) -> io::Result<SnapshotEnd> {
         verify_all(self, &mut || {
@@ -143,6 +149,7 @@ impl SnapshotReader {
 
         let chunk_bytes = if may_read_ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
         let mut reader = Self {
+            path: path.to_owned(),
             feed,
             chunk_bytes,
             chunk: Chunk::default(),
