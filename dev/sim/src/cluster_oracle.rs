@@ -211,6 +211,14 @@ impl ClusterOracle {
         self.committed.last_key_value().map_or(self.origin, |(zxid, _)| *zxid)
     }
 
+    /// Returns the last transaction of a session that any member has logged behind `after`.
+    pub(crate) fn last_txn_of(&self, session: i64, after: Zxid) -> Option<Zxid> {
+        let is_own =
+            |payload| LoggedTxn::read(payload).is_ok_and(|it| it.header.client_id == session);
+        let logged = self.members.iter().flat_map(|member| member.log.range(after.next()..));
+        logged.filter(|(_, payload)| is_own(payload)).map(|(zxid, _)| *zxid).max()
+    }
+
     /// Checks what a member has recovered from its files at a start.
     pub(crate) fn check_start(&mut self, member: usize, recovery: &Recovery) {
         trace!(

@@ -51,6 +51,9 @@ pub(super) struct DisconnectReason {
     failed_leaders: usize,
     /// Whether its client has sent a large request in that time.
     has_large_request: bool,
+    /// A write of its client's previous connection that the server had not logged when it resumed
+    /// the session. The server must take it for a sign that the client has moved on.
+    late_write: Option<Zxid>,
 }
 
 impl DisconnectReason {
@@ -132,7 +135,7 @@ impl Cluster {
                 continue;
             }
 
-            let DisconnectReason { reason, failed_leaders, has_large_request } =
+            let DisconnectReason { reason, failed_leaders, has_large_request, late_write } =
                 &mut socket.disconnect;
             *has_large_request &= client.is_waiting();
             let has_request = client.is_waiting() || client.is_closing();
@@ -143,7 +146,13 @@ impl Cluster {
             let timeout_ms = client.timeout_ms().min(logged_ms.map_or(u64::MAX, |ms| ms as u64));
             let may_upgrade =
                 options.local_sessions == LocalSessions::Upgraded && logged_ms.is_none();
+            let is_last_write =
+                |zxid: Zxid| self.oracle.last_txn_of(client.session.0, zxid).is_none();
             let connection_reasons = [
+                (
+                    has_ended && late_write.is_some_and(is_last_write),
+                    "its session seems to have moved",
+                ),
                 (age_ms >= timeout_ms / 2, "no leader for half of the session timeout"),
                 (contact.lapse.0 >= timeout_ms * 2 / 3, "its lease has just lapsed"),
                 (*failed_leaders >= 2, "two leaders have failed with its request"),
@@ -187,6 +196,12 @@ impl Cluster {
             || !matches!(self.clients[index].connection, ConnectionState::Connecting { .. })
         {
             self.note_stale_socket(index);
+        }
+
+        let Some(member) = &self.hosts[host].member else { return };
+        let late_write = self.oracle.last_txn_of(session.0, member.peer().last_logged());
+        for socket in self.sockets.iter_mut().filter(|it| (it.client, it.host) == (index, host)) {
+            socket.disconnect.late_write = late_write;
         }
     }
 
