@@ -63,7 +63,7 @@ impl fmt::Display for KerberosError {
                 write!(
                     f,
                     "Kerberos needs {}, which a statically linked binary cannot load; use the \
-                     package for your distribution",
+                     deb or rpm package, the -bin tarball or the -kerberos image",
                     library::LIBRARY_NAME
                 )
             }

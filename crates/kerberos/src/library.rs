@@ -87,6 +87,11 @@ macro_rules! functions {
 
         impl Functions {
             fn load() -> Result<Self, KerberosError> {
+                // Static glibc would load the library with a second libc, which crashes in threads.
+                if cfg!(target_feature = "crt-static") {
+                    return Err(KerberosError::Missing(String::new()));
+                }
+
                 // SAFETY: the library's initialisation asks for nothing of its callers. It is never
                 // unloaded.
                 let library = unsafe { libc::dlopen(c"libgssapi_krb5.so.2".as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };

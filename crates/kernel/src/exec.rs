@@ -111,10 +111,14 @@ pub fn memory_file() -> io::Result<File> {
 /// `current_exe`, this path has its symbolic links unresolved, and does not change when the file is
 /// replaced.
 pub fn invocation_path() -> Option<PathBuf> {
+    // `rustix` looks for `getauxval` with `dlsym`, which finds nothing in a static binary.
     #[cfg(linux_calls)]
-    return Some(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
-        .filter(|path| !path.is_empty())
-        .map(PathBuf::from);
+    // SAFETY: the entry is null, or points to a text on the initial stack that ends with a zero.
+    unsafe {
+        let path = libc::getauxval(libc::AT_EXECFN) as *const libc::c_char;
+        (!path.is_null())
+            .then(|| OsStr::from_bytes(std::ffi::CStr::from_ptr(path).to_bytes()).into())
+    }
     #[cfg(not(linux_calls))]
     std::env::current_exe().ok()
 }

@@ -30,6 +30,7 @@
 //! Apple's kernel, or the macOS code in the standard library, `mio` and `rustix`.
 
 mod cgroup;
+pub mod clock;
 pub mod exec;
 pub mod files;
 pub mod huge_pages;

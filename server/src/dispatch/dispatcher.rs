@@ -13,6 +13,7 @@
 mod applying;
 mod digests;
 mod effects;
+mod txn_clock;
 
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -46,6 +47,7 @@ use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
 };
 use std::thread::Thread;
+use txn_clock::TxnClock;
 
 /// The limit on reactors, because sets of reactors are stored as `u64` bit masks.
 pub(crate) const MAX_REACTORS: usize = 64;
@@ -116,6 +118,7 @@ pub(crate) struct RecordedCore {
     preparation: PreparationRecorder,
     /// A reusable buffer for the log writer's work; empty between batches.
     log_work: Vec<LogWork>,
+    txn_clock: TxnClock,
 }
 
 impl Deref for RecordedCore {
@@ -200,6 +203,7 @@ impl Dispatcher {
                     services.config.ensemble.is_some(),
                 ),
                 log_work: Vec::new(),
+                txn_clock: TxnClock::new(),
             }),
             apply_recorder: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
             services,
@@ -355,7 +359,8 @@ impl Dispatcher {
         after: &mut AfterUnlock,
     ) -> bool {
         let (mut locked, start_ms) = self.core_since(read);
-        let RecordedCore { core, preparation, log_work } = &mut *locked;
+        let RecordedCore { core, preparation, log_work, txn_clock } = &mut *locked;
+        txn_clock.begin_batch();
 
         let mut requests = 0;
         let mut count = 0;
@@ -369,7 +374,8 @@ impl Dispatcher {
                 }
                 requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
                 count += 1;
-                core.handle(read, &tree, input);
+                let now = Now { mono_ms: read.mono_ms, wall_ms: txn_clock.time_for(&input) };
+                core.handle(now, &tree, input);
 
                 // A reactor's batch is never split, and need not be: one turn bounds its size, and
                 // the core defers large writes once a slice is used up. If the batch were split, an
@@ -384,7 +390,8 @@ impl Dispatcher {
 
         after.has_work_left = core.has_work_left(start_ms);
         let handled_ms = if count > MIN_TIMED_INPUTS { clock::now_ms() } else { start_ms };
-        let handled = clock::advance_to(read, handled_ms);
+        let wall_ms = txn_clock.batch_time().unwrap_or(read.wall_ms);
+        let handled = clock::advance_to(Now { wall_ms, ..read }, handled_ms);
         CoreEffects::new(self, core, handled, log_work, after).execute_outputs();
 
         if after.has_commits && self.links.is_some() {

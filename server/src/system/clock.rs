@@ -1,19 +1,22 @@
 //! Reads the monotonic and wall clocks. A clock read is a noticeable part of a request's cost, so a
 //! thread reads both when it wakes, and afterwards derives wall time from the monotonic clock.
+//! Such a time can be off by a millisecond, so transactions take theirs from [`wall_ms`].
 
 use oxkeeper_replica::wire::request::Now;
-use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Offset for the monotonic clock, which starts at boot, so that subtracting a duration does not
 /// underflow.
 const MONOTONIC_OFFSET_S: u64 = 86_400;
 
-/// Reads both clocks. Wall time comes from libc, so that a preloaded library can fake it, as it can
-/// for a JVM.
+/// Reads both clocks.
 pub(crate) fn now() -> Now {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Now { mono_ms: now_ms(), wall_ms: wall.as_millis() as i64 }
+    Now { mono_ms: now_ms(), wall_ms: wall_ms() }
+}
+
+/// Returns the wall clock.
+pub(crate) fn wall_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 /// A clock for hot loops, which reads the wall clock only occasionally.
@@ -52,14 +55,12 @@ pub(crate) fn advance_to(then: Now, mono_ms: u64) -> Now {
 
 /// Returns the monotonic clock.
 pub(crate) fn now_ms() -> u64 {
-    let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
-    (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1000 + tv_nsec.cast_unsigned() / 1_000_000
+    now_us() / 1000
 }
 
 /// Returns the monotonic clock in microseconds.
 pub(crate) fn now_us() -> u64 {
-    let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
-    (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1_000_000 + tv_nsec.cast_unsigned() / 1000
+    oxkeeper_kernel::clock::monotonic_us() + MONOTONIC_OFFSET_S * 1_000_000
 }
 
 #[cfg(test)]
