@@ -472,58 +472,64 @@ impl Connection {
         }
     }
 
-    /// Reads once, and once more if that begins a large frame.
-    pub fn receive(&mut self, buffer: &mut ReadBuffer) {
-        if self.receive_large_frame() {
-            return;
+    /// Reads once, and once more if that begins a large frame. Returns false if the socket was
+    /// found empty, or is gone.
+    pub fn receive(&mut self, buffer: &mut ReadBuffer) -> bool {
+        if let Some(may_have_more) = self.receive_large_frame() {
+            return may_have_more;
         }
 
-        let Some(link) = &mut self.link else { return };
-        match link.stream.read(&mut buffer.0) {
-            Ok(0) => self.link_down(&closed_by_server()),
-            Ok(count) => {
-                if link.tls.is_some() {
-                    self.receive_tls(&buffer.0[..count]);
-                } else {
-                    self.handle(Input::Received(&buffer.0[..count]));
-                }
-                if count < buffer.0.len() {
-                    return;
-                }
-
-                if self.receive_large_frame() {
-                    // The next frame may be large too. The part of it that is read into this buffer
-                    // has to be copied, so a small buffer means less copying.
-                    buffer.0.truncate(FIRST_READ_BYTES);
-                } else if count < MAX_READ_BYTES {
-                    buffer.0.resize(count * 4, 0);
-                }
-            }
-            Err(error) => self.read_failed(&error),
-        }
-    }
-
-    /// Reads directly into the buffer of a large frame. Returns false if there is none.
-    #[inline]
-    fn receive_large_frame(&mut self) -> bool {
-        let Some(Link { stream, tls: None, .. }) = &self.link else { return false };
-        let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() else {
-            return false;
+        let Some(link) = &mut self.link else { return false };
+        let count = match link.stream.read(&mut buffer.0) {
+            Ok(0) => return self.read_failed(&closed_by_server()),
+            Ok(count) => count,
+            Err(error) => return self.read_failed(&error),
         };
+        if link.tls.is_some() {
+            self.receive_tls(&buffer.0[..count]);
+        } else {
+            self.handle(Input::Received(&buffer.0[..count]));
+        }
+        if count < buffer.0.len() {
+            return true;
+        }
 
-        match read_appending(stream, bytes, missing_bytes) {
-            Ok(0) => self.link_down(&closed_by_server()),
-            // The bytes are already in the client's buffer, so the input only announces them.
-            Ok(_) => self.handle(Input::Received(&[])),
-            Err(error) => self.read_failed(&error),
+        if let Some(may_have_more) = self.receive_large_frame() {
+            // The next frame may be large too. The part of it that is read into this buffer has to
+            // be copied, so a small buffer means less copying.
+            buffer.0.truncate(FIRST_READ_BYTES);
+            return may_have_more;
+        }
+        if count < MAX_READ_BYTES {
+            buffer.0.resize(count * 4, 0);
         }
         true
     }
 
-    fn read_failed(&mut self, error: &io::Error) {
+    /// Reads directly into the buffer of a large frame, if there is one. The result is that of
+    /// [`Self::receive`].
+    #[inline]
+    fn receive_large_frame(&mut self) -> Option<bool> {
+        let Some(Link { stream, tls: None, .. }) = &self.link else { return None };
+        let PartialFrame { bytes, missing_bytes } = self.client.partial_frame()?;
+
+        Some(match read_appending(stream, bytes, missing_bytes) {
+            Ok(0) => self.read_failed(&closed_by_server()),
+            Ok(_) => {
+                // The bytes are already in the client's buffer, so the input only announces them.
+                self.handle(Input::Received(&[]));
+                true
+            }
+            Err(error) => self.read_failed(&error),
+        })
+    }
+
+    /// Returns whether the read should be repeated at once.
+    fn read_failed(&mut self, error: &io::Error) -> bool {
         if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
             self.link_down(error);
         }
+        error.kind() == io::ErrorKind::Interrupted
     }
 
     fn receive_tls(&mut self, received: &[u8]) {

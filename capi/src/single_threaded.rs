@@ -173,9 +173,9 @@ impl Inner {
         let mut interest = connection.interest();
 
         // The wait is at most a third of the session timeout, as in Apache's C client. This matters
-        // for the Node.js addon, which repeats its last wait after a failure.
+        // for the Node.js addon, which repeats its last wait after a failure, unless that was 0.
         let third_ms = connection.client.session_timeout_ms().max(0) as u64 / 3;
-        interest.wait_ms = interest.wait_ms.min(third_ms.max(1));
+        interest.wait_ms = interest.wait_ms.min(third_ms).max(1);
 
         // A message that has been read but not yet decoded does not make the socket readable. The
         // wait is set to 0 below, but an event loop may ignore it. Asking for `WRITE` wakes such a
@@ -207,9 +207,8 @@ impl Inner {
             connection.flush();
         }
 
-        if reads && !connection.client.has_message() {
-            connection.receive(&mut self.buffer);
-        }
+        // After ZNOTHING an edge-triggered loop waits for new bytes, so the socket must be empty.
+        while reads && !connection.client.has_message() && connection.receive(&mut self.buffer) {}
 
         if !connection.has_link() {
             return connection_loss_code(connection);

@@ -62,6 +62,19 @@ fn idle_handle_frees_its_buffers() {
 }
 
 #[test]
+fn edge_triggered_loop_works_with_both_libraries() {
+    for implementation in [Implementation::Apache, Implementation::Oxkeeper] {
+        let program = compile("edge_triggered.cc", Threading::Single, implementation, &[]);
+        for case in ["replies", "waits"] {
+            let mut command =
+                command_with_library(&program.path, Threading::Single, implementation);
+            let (code, text) = output_within(command.arg(case), TIMEOUT);
+            assert_eq!(code, 0, "{implementation:?}, {case}: {text}");
+        }
+    }
+}
+
+#[test]
 fn large_replies_are_intact_aligned_and_terminated() {
     run_with_both_libraries("large_replies.cc");
 }
