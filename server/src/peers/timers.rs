@@ -86,6 +86,13 @@ pub(super) const MIN_REDIAL_MS: u64 = 250;
 /// id is also reopened after this delay if no notification is queued for that member.
 pub(super) const MAX_REDIAL_MS: u64 = 5000;
 
+/// The pause before a disconnected voter is dialled although there is nothing to send. It doubles
+/// each time that the voter accepts the connection and none stays open.
+pub(super) const IDLE_DIAL_MS: u64 = 5000;
+
+/// The longest such pause. ZooKeeper logs a stack trace whenever it cannot connect back.
+pub(super) const MAX_IDLE_DIAL_MS: u64 = MAX_AUTH_BACKOFF_MS;
+
 /// The age at which a queued notification no longer causes a dial. By default, a running election
 /// repeats its notifications at least once a minute. A notification that has not been replaced for
 /// two minutes therefore belongs to an election that has ended.

@@ -340,6 +340,58 @@ fn lower_id_sends_its_initial_message_and_disconnects() {
 }
 
 #[test]
+fn disconnected_voter_is_dialled_without_a_notification_and_an_observer_is_not() {
+    let [low, high, observer] = ports();
+    let observer_port = TcpListener::bind(("127.0.0.1", observer)).unwrap();
+    let members = format!("{}server.3=127.0.0.1:1:{observer}:observer\n", lines(&[low, high]));
+
+    for (id, other) in [(1, 2), (2, 1)] {
+        let mut node = Node::new(&ensemble(id, &members));
+        // An hour of refused dials does not make the pause longer.
+        for _ in 0..60 {
+            node.now_ms += 60_000;
+            node.turn();
+            node.turn();
+        }
+
+        // The clock of the other server stays short of its own first dial.
+        let mut peer = Node::new(&ensemble(other, &members));
+        node.now_ms += 10_000;
+        let began_ms = node.now_ms;
+        let begin = Instant::now();
+        while !node.links.take_changes().iter().any(|it| it.is_up && it.peer == Sid(other)) {
+            assert!(begin.elapsed() < TIMEOUT && node.now_ms < began_ms + 20_000, "not dialled");
+            peer.now_ms = 1000;
+            node.turn();
+            peer.turn();
+        }
+    }
+
+    observer_port.set_nonblocking(true).unwrap();
+    assert_eq!(observer_port.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn voter_that_does_not_connect_back_is_dialled_ever_more_rarely() {
+    let ports = ports::<2>();
+    let listener = TcpListener::bind(("127.0.0.1", ports[1])).unwrap();
+    let mut node = Node::new(&ensemble(1, &lines(&ports)));
+    listener.set_nonblocking(true).unwrap();
+
+    // The vote of an election that ended long ago.
+    node.send(2, "vote");
+    node.now_ms += 200_000;
+    let mut dials = 0;
+    for _ in 0..150 {
+        node.now_ms += 2000;
+        node.turn();
+        node.turn();
+        dials += listener.incoming().map_while(Result::ok).count();
+    }
+    assert!((3..=10).contains(&dials), "{dials}");
+}
+
+#[test]
 fn peer_connects_and_disconnects_are_reported() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut changes = Vec::new();

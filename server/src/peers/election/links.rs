@@ -15,6 +15,7 @@
 mod accepting;
 mod dialling;
 mod handshakes;
+mod idle_dials;
 mod messages;
 mod old_peers;
 mod remote;
@@ -80,6 +81,8 @@ pub struct ElectionLinks {
     initial_message: InitialMessage,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
+    /// The other voters of the committed configuration.
+    voters: Vec<Sid>,
     /// With `oxkeeper.autoReconfig`, the servers in zoo.cfg. They count as members here.
     listed: Option<Config>,
     /// The hosts of the members.
@@ -181,6 +184,7 @@ impl ElectionLinks {
             },
             initial_message: InitialMessage { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
+            voters: Vec::new(),
             listed: ensemble.static_config.clone(),
             hosts: Vec::new(),
             remotes: BTreeMap::new(),
@@ -225,6 +229,7 @@ impl ElectionLinks {
                 .insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
         }
 
+        self.voters = config.voters().filter(|sid| *sid != self.me).collect();
         self.hosts = hosts_of(config, next);
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_hosts(self.hosts.clone());
@@ -343,9 +348,12 @@ impl ElectionLinks {
 
         let deadlines = self.links.values().filter_map(|link| link.stage.deadline_ms());
         let redials = self.remotes.values().filter_map(|remote| remote.redial_at_ms);
+        let voters = self.voters.iter().filter_map(|sid| self.remotes.get(sid));
+        let idle_dials = voters.filter_map(|remote| remote.idle_dials.next_timer_ms());
         let handshakes = self.handshakes.as_ref().and_then(Handshakes::next_timer_ms);
         deadlines
             .chain(redials)
+            .chain(idle_dials)
             .chain(self.dialer.next_timer_ms())
             .chain(self.listeners.next_timer_ms())
             .chain(handshakes)
@@ -375,6 +383,7 @@ impl ElectionLinks {
             self.close(registry, token, "timed out", now_ms);
         }
         self.redial_due(registry, now_ms);
+        self.dial_disconnected_voters(registry, now_ms);
     }
 
     /// Handles an event of the poll, if its token belongs to this port.

@@ -4,7 +4,7 @@ use super::{
     DraftFinding, MAX_NOTIFICATION_INTERVAL_MS, age_ms, grace_period_ms, server_lines, versions,
 };
 use crate::health::{EnsembleFacts, Facts, Kind, MemberHealth, MemberState, Severity};
-use oxkeeper_zab::{MemberAddress, Role, Sid};
+use oxkeeper_zab::{HostPort, MemberAddress, Role, Sid};
 
 /// Without a quorum, missing members are not reported here, since `no-quorum` names them.
 pub(super) fn findings(
@@ -43,8 +43,7 @@ pub(super) fn findings(
 
 /// Distinguishes a member that is down from one that runs but does not join this leader.
 fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> DraftFinding {
-    let MemberHealth { sid, ref address, .. } = *member;
-
+    let sid = member.sid;
     let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
     let is_requesting_leader = ensemble
         .joining_servers
@@ -56,8 +55,23 @@ fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth
         return DraftFinding::new(Kind::MemberOutside, Severity::Warning, message, remedy);
     }
 
-    let remedy =
-        format!("start it, or check its health, DNS and the network connection to {address}");
+    // A learner connects to its leader's quorum port. Of two members, either may open their
+    // election connection.
+    let address_of = |sid: Sid, port: fn(&MemberAddress) -> HostPort| {
+        let address = ensemble.config.members.get(&sid).and_then(|it| it.addresses.first());
+        address.map_or_else(|| format!("of server {sid}"), |address| port(address).to_string())
+    };
+    let is_learner = ensemble.learners.iter().any(|learner| learner.sid == sid);
+    let link = if ensemble.role == Role::Leading && (is_connected || is_learner) {
+        format!(
+            "its connection to the quorum port {}",
+            address_of(ensemble.me, MemberAddress::quorum)
+        )
+    } else {
+        let [own, other] = [ensemble.me, sid].map(|sid| address_of(sid, MemberAddress::election));
+        format!("the connections between the election ports {other} and {own}")
+    };
+    let remedy = format!("start it, or check its health, DNS and {link}");
     DraftFinding::new(
         Kind::MemberMissing,
         Severity::Warning,

@@ -59,6 +59,25 @@ impl ElectionLinks {
         }
     }
 
+    pub(super) fn dial_disconnected_voters(&mut self, registry: &Registry, now_ms: u64) {
+        for index in 0..self.voters.len() {
+            let sid = self.voters[index];
+            let is_connecting = self.dialer.is_dialling(sid);
+            let remote = self.remotes.entry(sid).or_default();
+            if remote.link.is_some()
+                || !remote.idle_dials.poll(now_ms, remote.backoff_until_ms, is_connecting)
+            {
+                continue;
+            }
+
+            if is_connecting {
+                self.dialer.retry_connect(registry, sid, now_ms);
+            } else {
+                self.dial(registry, sid, now_ms);
+            }
+        }
+    }
+
     pub(super) fn handle_dial_events(&mut self, registry: &Registry, now_ms: u64) {
         for event in self.dialer.take_events() {
             match event {
@@ -167,8 +186,7 @@ impl ElectionLinks {
             // Do not dial again while the other server is connecting back. It needs time for the
             // initial message to arrive and for its own TCP handshake, so two round trips are
             // added.
-            remote.backoff_until_ms = now_ms + CONNECT_BACK_MS + 2 * round_trip_ms;
-            remote.redial_at_ms = remote.queued.as_ref().map(|_| remote.backoff_until_ms);
+            remote.pause(CONNECT_BACK_MS + 2 * round_trip_ms, now_ms);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What this server remembers about another one between connections: the notification to send, and
 //! when to dial it again.
 
+use super::idle_dials::IdleDials;
 use crate::peers::timers::{
     MAX_AUTH_BACKOFF_MS, STALE_NOTIFICATION_MS, UNREACHABLE_WARNING_INTERVAL_MS,
 };
@@ -20,6 +21,7 @@ pub(super) struct Remote {
     pub link: Option<Token>,
     /// When to dial the server again; `None` if no attempt is scheduled.
     pub redial_at_ms: Option<u64>,
+    pub idle_dials: IdleDials,
     /// When a heartbeat or an RPC may cause the next dial.
     pub on_demand_dial_ms: u64,
     /// No connection attempt is made before this time, while waiting for the server to connect back
@@ -59,8 +61,7 @@ impl Remote {
     /// Heartbeats and RPCs dial a stopped server indefinitely, so the warning is repeated only
     /// while a recent notification is queued for it.
     pub(super) fn allows_warning(&mut self, now_ms: u64) -> bool {
-        let is_needed =
-            self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS);
+        let is_needed = self.has_recent_notification(now_ms);
         let is_due = |at_ms| is_needed && at_ms + UNREACHABLE_WARNING_INTERVAL_MS <= now_ms;
         let is_allowed = self.warned_at_ms.is_none_or(is_due);
         if is_allowed {
@@ -74,13 +75,23 @@ impl Remote {
     pub(super) fn back_off(&mut self, first_ms: u64, now_ms: u64) {
         let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(MAX_AUTH_BACKOFF_MS);
         self.refusals = self.refusals.saturating_add(1);
+        self.pause(pause_ms, now_ms);
+    }
+
+    /// Prevents dials for a time, and schedules one after it if an election needs the server.
+    pub(super) fn pause(&mut self, pause_ms: u64, now_ms: u64) {
         self.backoff_until_ms = now_ms.saturating_add(pause_ms);
-        self.redial_at_ms = self.queued.as_ref().map(|_| self.backoff_until_ms);
+        self.redial_at_ms = self.has_recent_notification(now_ms).then_some(self.backoff_until_ms);
+    }
+
+    fn has_recent_notification(&self, now_ms: u64) -> bool {
+        self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS)
     }
 
     pub(super) fn reset_backoff(&mut self) {
         self.refusals = 0;
         self.backoff_until_ms = 0;
+        self.idle_dials = IdleDials::default();
     }
 }
 
@@ -108,10 +119,11 @@ mod tests {
     }
 
     #[test]
-    fn server_is_not_redialled_without_a_queued_notification() {
-        let mut remote = Remote::default();
-        remote.back_off(250, 0);
-        assert_eq!(remote.redial_at_ms, None);
+    fn server_is_not_redialled_without_a_recent_notification() {
+        for mut remote in [Remote::default(), remote_with_vote(0)] {
+            remote.back_off(250, STALE_NOTIFICATION_MS);
+            assert_eq!(remote.redial_at_ms, None);
+        }
     }
 
     #[test]
