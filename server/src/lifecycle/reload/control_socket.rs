@@ -80,6 +80,11 @@ impl Outcome {
                 "\nThe server keeps running unchanged. Restore the directory's mount, path and \
                  permissions, then reload again",
             ),
+            Refusal::Transfer(_) => (
+                EXIT_BROKEN,
+                "\nKeep this server running: the other members may be unable to elect a leader. \
+                 Check them with oxkeeper status, then reload again",
+            ),
             Refusal::Restart(_) | Refusal::Busy(_) => {
                 (EXIT_RESTART, "\nThe server keeps running unchanged. Restart it instead")
             }

@@ -140,14 +140,7 @@ pub(super) fn hand_off(
     };
     exec.shorten_replay(signal_requests)?;
 
-    for _ in 1..MAX_ATTEMPTS {
-        match exec.try_reload(&mut baseline, signal_requests) {
-            Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
-            outcome => return outcome,
-        }
-        sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
-    }
-    exec.try_reload(&mut baseline, signal_requests)
+    exec.try_repeatedly(&mut baseline, signal_requests)
 }
 
 /// The state before the exec, with which the result of the reload is compared. It is accumulated
@@ -295,8 +288,9 @@ impl RunningServer {
         };
         if !wait_until(signal_requests, ENSEMBLE_TIMEOUT, POLL_INTERVAL, follows)? {
             let limit_s = ENSEMBLE_TIMEOUT.as_secs();
+            // `packaging/systemd/after-upgrade` looks for this text.
             let reason = format!("the leadership transfer timed out after {limit_s} s");
-            return Err(Refusal::Busy(reason));
+            return Err(Refusal::Transfer(reason));
         }
         Ok(())
     }
@@ -390,6 +384,28 @@ struct Exec<'a> {
 }
 
 impl Exec<'_> {
+    /// Attempts the reload until it succeeds, cannot succeed, or has used up its attempts.
+    fn try_repeatedly(
+        &self,
+        baseline: &mut Baseline,
+        signal_requests: &mut SignalRequests,
+    ) -> Result<Infallible, Refusal> {
+        let mut timed_out_transfer = None;
+        for _ in 1..MAX_ATTEMPTS {
+            let Err(refusal) = self.try_reload(baseline, signal_requests);
+            if !matches!(refusal, Refusal::Busy(_) | Refusal::Transfer(_)) {
+                return Err(refusal.after(timed_out_transfer));
+            }
+
+            info!("Reload: retrying because {refusal}");
+            if matches!(refusal, Refusal::Transfer(_)) {
+                timed_out_transfer = Some(refusal);
+            }
+            sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
+        }
+        self.try_reload(baseline, signal_requests).map_err(|last| last.after(timed_out_transfer))
+    }
+
     /// Makes one reload attempt. If it returns, clients are being served again.
     fn try_reload(
         &self,

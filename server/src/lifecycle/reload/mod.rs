@@ -69,8 +69,22 @@ enum Refusal {
     Restart(String),
     /// The server or the ensemble is busy; a retry may succeed.
     Busy(String),
+    /// The leadership transfer has timed out. The other members may be unable to elect a leader,
+    /// so a restart could lose the quorum.
+    Transfer(String),
     /// The server is shutting down.
     Stopped,
+}
+
+impl Refusal {
+    /// Returns the refusal to report if an earlier attempt's leadership transfer has timed out.
+    /// That may have caused this one, which must then not advise a restart.
+    fn after(self, timed_out_transfer: Option<Self>) -> Self {
+        match (self, timed_out_transfer) {
+            (Self::Restart(_) | Self::Busy(_), Some(transfer)) => transfer,
+            (refusal, _) => refusal,
+        }
+    }
 }
 
 impl fmt::Display for Refusal {
@@ -80,7 +94,8 @@ impl fmt::Display for Refusal {
             | Self::Files(reason)
             | Self::Directory(reason)
             | Self::Restart(reason)
-            | Self::Busy(reason) => f.write_str(reason),
+            | Self::Busy(reason)
+            | Self::Transfer(reason) => f.write_str(reason),
             Self::Stopped => f.write_str("the server is shutting down"),
         }
     }
