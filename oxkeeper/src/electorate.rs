@@ -1,18 +1,22 @@
 //! Decides which serving voters could elect a leader, for `status` and `preflight`. An ensemble
 //! keeps its leader as long as the followers reach it and append to their open logs. An election
-//! needs more: connections between the voters, and new files on each.
+//! needs more: connections between the voters, certificates that pass a handshake, and new files.
 
 use oxkeeper_admin_api::health::{Finding, Health};
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_monitor::health::{Kind, MemberState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Server ids.
 type Group = BTreeSet<i64>;
 
-/// Some serving voters, and what they report about each other and their disks.
+/// Some serving voters, and what they report about each other, their disks and certificates.
+#[derive(Default)]
 pub(crate) struct Electorate {
     voters: Group,
     unwritable: Group,
+    /// The voters whose quorum certificate is rejected, each with the reason.
+    rejected: BTreeMap<i64, String>,
     /// Pairs of voters, the lower id first.
     missing_links: BTreeSet<(i64, i64)>,
 }
@@ -20,8 +24,7 @@ pub(crate) struct Electorate {
 impl Electorate {
     /// Returns voters that count as usable until a report says otherwise.
     pub(crate) fn new(voters: impl IntoIterator<Item = i64>) -> Self {
-        let voters = voters.into_iter().collect();
-        Self { voters, unwritable: Group::new(), missing_links: BTreeSet::new() }
+        Self { voters: voters.into_iter().collect(), ..Self::default() }
     }
 
     /// Takes the health of a server into account. Reports by or about other servers than the voters
@@ -34,6 +37,9 @@ impl Electorate {
         if !health.is_writable.unwrap_or_else(|| !health.findings.iter().any(means_unwritable)) {
             self.unwritable.insert(id);
         }
+        if let Some(obstacle) = certificate_obstacle(id, health) {
+            self.rejected.insert(id, obstacle);
+        }
         for member in &health.members {
             if member.state == MemberState::Missing.as_str() && self.voters.contains(&member.sid) {
                 self.missing_links.insert((id.min(member.sid), id.max(member.sid)));
@@ -41,11 +47,13 @@ impl Electorate {
         }
     }
 
-    /// Returns groups of writable voters that all reach each other. Every such group is contained
+    /// Returns groups of usable voters that all reach each other. Every such group is contained
     /// in one of these.
     pub(crate) fn connected_groups(&self) -> Vec<Group> {
         let mut groups = Vec::new();
-        let mut candidates = vec![&self.voters - &self.unwritable];
+        let mut usable = &self.voters - &self.unwritable;
+        usable.retain(|id| !self.rejected.contains_key(id));
+        let mut candidates = vec![usable];
 
         while let Some(group) = candidates.pop() {
             let unreachable_from = |id: i64| -> Group {
@@ -74,8 +82,31 @@ impl Electorate {
             .unwritable
             .iter()
             .map(|id| format!("server.{id} cannot write to its data directory"));
-        links.chain(disks).collect()
+        links.chain(disks).chain(self.rejected.values().cloned()).collect()
     }
+}
+
+/// Describes why a voter's certificate keeps it out of elections, if it does.
+pub(crate) fn certificate_obstacle(id: i64, health: &Health) -> Option<String> {
+    let certificate = health.quorum_certificate.as_ref().filter(|it| !it.is_usable)?;
+    let error = Escaped::new(&certificate.error, Notation::Rust);
+    Some(format!("server.{id} has an unusable quorum certificate ({error})"))
+}
+
+/// Returns the warning for those of these named voters that do not report whether their quorum
+/// certificate is usable: ZooKeeper, and Oxkeeper up to 0.7.0.
+pub(crate) fn unchecked_certificates(voters: &[(String, Option<Health>)]) -> Option<String> {
+    let is_unchecked =
+        |health: &Option<Health>| health.as_ref().is_none_or(|it| it.quorum_certificate.is_none());
+    let unchecked = voters.iter().filter(|(_, health)| is_unchecked(health));
+    let names: Vec<&str> = unchecked.map(|(name, _)| name.as_str()).collect();
+
+    (!names.is_empty()).then(|| {
+        format!(
+            "the quorum certificates of {} were not checked: make sure that they have not expired",
+            names.join(", ")
+        )
+    })
 }
 
 /// Interprets a finding of Oxkeeper 0.6.0 or older, which does not report `is_writable`.
@@ -88,7 +119,7 @@ fn means_unwritable(Finding { kind, what, .. }: &Finding) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_admin_api::health::Member;
+    use oxkeeper_admin_api::health::{Member, QuorumCertificate};
 
     fn missing(ids: &[i64]) -> Health {
         let member = |id: &i64| Member { sid: *id, state: "missing".into(), ..Member::default() };
@@ -123,6 +154,38 @@ mod tests {
         electorate.add_report(3, &Health { is_writable: Some(false), ..missing(&[1, 2]) });
         assert_eq!(electorate.connected_groups(), [Group::from([1, 2])]);
         assert_eq!(electorate.obstacles(), [""; 0]);
+    }
+
+    #[test]
+    fn only_a_reported_rejection_of_its_certificate_makes_a_voter_unusable() {
+        let critical = Finding {
+            kind: "certificate".into(),
+            severity: "critical".into(),
+            ..Finding::default()
+        };
+        for is_usable in [None, Some(true), Some(false)] {
+            let error = "\"CN=zk1\": expired\n".to_owned();
+            let health = Health {
+                quorum_certificate: is_usable
+                    .map(|is_usable| QuorumCertificate { is_usable, error }),
+                findings: vec![critical.clone()],
+                ..Health::default()
+            };
+            let mut electorate = Electorate::new([1, 2]);
+            electorate.add_report(1, &health);
+
+            if is_usable == Some(false) {
+                let expected =
+                    r#"server.1 has an unusable quorum certificate ("CN=zk1": expired\n)"#;
+                assert_eq!(electorate.obstacles(), [expected]);
+                assert_eq!(electorate.connected_groups(), [Group::from([2])]);
+            } else {
+                assert_eq!(electorate.connected_groups(), [Group::from([1, 2])]);
+            }
+            let warning = unchecked_certificates(&[("zk1".to_owned(), Some(health))]);
+            assert_eq!(warning.is_some(), is_usable.is_none());
+        }
+        assert!(unchecked_certificates(&[("zk1".to_owned(), None)]).unwrap().contains("of zk1 "));
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod comparison;
 mod endpoints;
 pub(crate) mod probe;
 
-use crate::electorate::Electorate;
+use crate::electorate::{self, Electorate};
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
 use crate::security;
@@ -16,6 +16,7 @@ use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
+use oxkeeper_monitor::health::{Kind, Severity};
 use oxkeeper_zab::{Member, Sid};
 use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
@@ -360,6 +361,10 @@ fn check_safe_to_stop(
         _ => {}
     }
 
+    if ensemble.options.tls.ssl_quorum {
+        warn_about_certificates(report, responses, others.clone().filter(|sid| serves(**sid)));
+    }
+
     let mut remaining =
         Electorate::new(others.clone().filter(|sid| serves(**sid)).map(|sid| sid.0));
     for (sid, info) in responses {
@@ -398,6 +403,29 @@ fn check_safe_to_stop(
             report.warn(obstacle);
         }
         report.ok(&format!("all {others} other voters are serving: this server can be stopped"));
+    }
+}
+
+/// Warns about voters that do not check their quorum certificate, and about critical findings. A
+/// finding refuses no stop, because it may concern another port or a certificate that still works.
+fn warn_about_certificates<'a>(
+    report: &Report,
+    responses: &Responses,
+    voters: impl Iterator<Item = &'a Sid>,
+) {
+    let health_of = |sid: &Sid| responses[sid].as_ref().ok()?.health.clone();
+    let voters: Vec<_> = voters.map(|sid| (format!("server.{sid}"), health_of(sid))).collect();
+    if let Some(warning) = electorate::unchecked_certificates(&voters) {
+        report.warn(&warning);
+    }
+
+    for (name, health) in &voters {
+        for finding in health.iter().flat_map(|health| &health.findings) {
+            let is_critical = finding.severity == Severity::Critical.as_str();
+            if is_critical && finding.kind == Kind::Certificate.name() {
+                report.warn(&format!("{name}: {}", finding.what));
+            }
+        }
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Health {
     /// Whether the server can write to its data directories now, which it must in an election.
     /// Oxkeeper 0.6.0 and older do not report it.
     pub is_writable: Option<bool>,
+    /// Oxkeeper 0.7.0 and older do not report it.
+    pub quorum_certificate: Option<QuorumCertificate>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.
@@ -35,6 +37,16 @@ impl Health {
     pub fn read(text: &str) -> Option<Self> {
         serde_json::from_str::<Self>(text).ok().filter(|health| !health.verdict.is_empty())
     }
+}
+
+/// Whether the other members accept this one's certificate, as they must in an election.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QuorumCertificate {
+    /// Also true without `sslQuorum`.
+    pub is_usable: bool,
+    /// The certificate's subject and its fault; empty if it is usable.
+    pub error: String,
 }
 
 /// A failed health check.

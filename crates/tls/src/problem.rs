@@ -22,6 +22,10 @@ pub enum Problem {
         /// never accepted the member itself, because it may list only the other members.
         is_conclusive: bool,
     },
+    /// The active quorum certificate or one of its issuers is expired or not yet valid, and is not
+    /// itself trusted.
+    #[error(transparent)]
+    ActiveOutdated(RejectedCertificate),
 }
 
 /// A certificate of this member that peers would reject.
@@ -47,9 +51,18 @@ impl Problem {
     pub fn option(&self) -> &str {
         match self {
             Self::Unusable(error) => &error.option,
-            Self::Rejected(certificate) | Self::ActiveRejected { certificate, .. } => {
-                &certificate.option
-            }
+            Self::Rejected(certificate)
+            | Self::ActiveRejected { certificate, .. }
+            | Self::ActiveOutdated(certificate) => &certificate.option,
+        }
+    }
+
+    /// Returns the active quorum certificate, if this problem makes peers reject it.
+    pub fn unusable_certificate(&self) -> Option<&RejectedCertificate> {
+        match self {
+            Self::ActiveRejected { certificate, is_conclusive: true }
+            | Self::ActiveOutdated(certificate) => Some(certificate),
+            Self::ActiveRejected { .. } | Self::Unusable(_) | Self::Rejected(_) => None,
         }
     }
 

@@ -135,8 +135,7 @@ impl Rejection {
         }
     }
 
-    /// Describes the rejection of an active chain. Returns `None` for invalid dates, which have
-    /// their own health check.
+    /// Describes the rejection of an active chain.
     ///
     /// `expects_self_trust` says that our trust store should accept our own chain. Otherwise the
     /// trust store may list only the other members, and the rejection is conclusive only if its
@@ -145,11 +144,13 @@ impl Rejection {
         self,
         key_store: &StoreFile,
         expects_self_trust: bool,
-    ) -> Option<Problem> {
+    ) -> Problem {
         let has_trusted_issuer = match &self.error {
             SessionError::Protocol(Error::InvalidCertificate(error)) => match error {
                 CertificateError::ExpiredContext { .. }
-                | CertificateError::NotValidYetContext { .. } => return None,
+                | CertificateError::NotValidYetContext { .. } => {
+                    return Problem::ActiveOutdated(self.describe(key_store));
+                }
                 CertificateError::Revoked => true,
                 CertificateError::Other(other) => {
                     matches!(
@@ -162,9 +163,9 @@ impl Rejection {
             _ => false,
         };
 
-        Some(Problem::ActiveRejected {
+        Problem::ActiveRejected {
             certificate: self.describe(key_store),
             is_conclusive: expects_self_trust || has_trusted_issuer,
-        })
+        }
     }
 }

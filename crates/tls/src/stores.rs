@@ -239,7 +239,7 @@ impl KeyStore {
 
     fn check_active(&self, check: &SelfCheck<'_>, expects_self_trust: bool) -> Option<Problem> {
         let result = check.verify(&self.keys.value.chains(self.side, check.now));
-        result.err()?.into_active_problem(&self.file, expects_self_trust)
+        Some(result.err()?.into_active_problem(&self.file, expects_self_trust))
     }
 }
 

@@ -4,6 +4,7 @@ use super::responses::{Responses, State};
 use super::split_brain::Conflict;
 use super::table;
 use super::voters::{FaultTolerance, Standing, Voters};
+use crate::electorate;
 use oxkeeper_cli::servers::health::{self, Health};
 use oxkeeper_cli::servers::srvr::Srvr;
 use serde_json::{Value, json};
@@ -121,12 +122,42 @@ impl Report {
         {
             say!("{}: {text}", finding.severity);
         }
+        for line in self.certificate_lines() {
+            say!("{line}");
+        }
         for conflict in &self.conflicts {
             say!("critical: split brain: {conflict}");
         }
         for warning in &self.warnings {
             say!("warning: {warning}");
         }
+    }
+
+    /// Returns a line for each voter whose quorum certificate is rejected, and one for those that
+    /// may have such a certificate without saying so.
+    fn certificate_lines(&self) -> Vec<String> {
+        let voters = Voters::new(&self.servers);
+        let mut lines = Vec::new();
+        let mut serving = Vec::new();
+        for (name, server) in self.named_servers() {
+            let Standing { id, is_voter, .. } = voters.standing(server);
+            let health = server.health();
+            if let (Some(id), Some(true), Some(health)) = (id, is_voter, &health)
+                && let Some(obstacle) = electorate::certificate_obstacle(id, health)
+            {
+                lines.push(format!("critical: {obstacle}, so it cannot take part in an election"));
+            }
+            if matches!(server.mode(), Some("leader" | "follower")) {
+                serving.push((name.to_owned(), health));
+            }
+        }
+
+        let mut ports = serving.iter().flat_map(|(_, health)| health).flat_map(|it| &it.ports);
+        if ports.any(|port| port.purpose == "members" && port.tls != "off") {
+            let warning = electorate::unchecked_certificates(&serving);
+            lines.extend(warning.map(|warning| format!("warning: {warning}")));
+        }
+        lines
     }
 }
 

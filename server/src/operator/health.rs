@@ -106,7 +106,12 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
             .flat_map(|context| context.hostname_mismatches())
             .collect(),
     });
-    Health { ports: super::ports::list(services), wanted_voters, ..health }
+    Health {
+        ports: super::ports::list(services),
+        wanted_voters,
+        quorum_certificate_error: super::certificates::quorum_certificate_error(config),
+        ..health
+    }
 }
 
 /// Returns how long the reactor that is furthest behind has been in its current turn; 0 if all wait

@@ -67,7 +67,9 @@ pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<Certifi
     for CertificateStatus { purpose, lifetimes, problems } in all {
         let dates = lifetimes.iter().filter(|lifetime| !seen.contains(lifetime));
         let dates = dates.filter_map(|lifetime| check_validity(purpose, lifetime, now_ms / 1000));
-        for finding in dates.chain(problems.iter().map(file_finding)) {
+        // The findings about dates already cover an outdated certificate.
+        let problems = problems.iter().filter(|it| !matches!(it, Problem::ActiveOutdated(_)));
+        for finding in dates.chain(problems.map(file_finding)) {
             if !findings.contains(&finding) {
                 findings.push(finding);
             }

@@ -244,6 +244,9 @@ pub struct Health {
     pub leader: Option<Sid>,
     /// Whether the server can write to its data directories now.
     pub is_writable: bool,
+    /// Why the other members reject this one's quorum certificate, if they do. The server fills
+    /// this in.
+    pub quorum_certificate_error: Option<String>,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
     /// When the checks ran, ms since 1970.
@@ -282,6 +285,7 @@ impl Health {
             sid: None,
             leader: None,
             is_writable: true,
+            quorum_certificate_error: None,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],

@@ -145,6 +145,10 @@ impl Health {
             sid: self.sid.map(|sid| sid.0),
             leader: self.leader.map(|leader| leader.0),
             is_writable: Some(self.is_writable),
+            quorum_certificate: Some(api::QuorumCertificate {
+                is_usable: self.quorum_certificate_error.is_none(),
+                error: self.quorum_certificate_error.clone().unwrap_or_default(),
+            }),
             since_ms: self.since_ms,
             now_ms: self.now_ms,
             findings: self.findings.iter().map(finding).collect(),

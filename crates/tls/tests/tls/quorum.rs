@@ -202,6 +202,33 @@ fn failing_active_certificate_is_reported_and_can_be_replaced() {
 }
 
 #[test]
+fn certificate_is_unusable_only_if_peers_certainly_reject_it() {
+    let ca = TestCertificate::ca("root", None);
+    let own = ca.issue_with("own", |fields| fields.not_after = rcgen::date_time_ymd(2200, 1, 1));
+    let other = TestCertificate::ca("other", None);
+
+    for (name, trusted, family, is_unusable) in [
+        ("expired", ca.pem(), Family::Quorum, true),
+        ("expired, but itself trusted", own.pem(), Family::Quorum, false),
+        ("only other members are trusted", other.pem(), Family::Quorum, false),
+        ("client port", ca.pem(), Family::Client, false),
+    ] {
+        let files = Files::new();
+        files.write("trust", &trusted);
+        files.write("key", &own.store());
+        let context = Context::open(options(&files, family, &[]), Side::Both).unwrap();
+        let expiry = context.not_after().unwrap();
+        let is_unusable_at = |now| {
+            context.reload_at(now);
+            context.problems().iter().any(|problem| problem.unusable_certificate().is_some())
+        };
+
+        assert!(!is_unusable_at(expiry - 1), "{name}: {:?}", context.problems());
+        assert_eq!(is_unusable_at(expiry + 1), is_unusable, "{name}");
+    }
+}
+
+#[test]
 fn fault_that_lets_a_member_follow_but_not_lead_is_conclusive() {
     let ca = TestCertificate::ca("root", None);
     let other = TestCertificate::ca("other", None);

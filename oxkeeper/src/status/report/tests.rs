@@ -175,6 +175,38 @@ fn fault_tolerance_counts_the_voters_that_are_in_sync() {
 }
 
 #[test]
+fn rejected_and_unchecked_certificates_are_named() {
+    let with_tls = |id, is_usable| {
+        oxkeeper(id, |health| {
+            let port = api::Port {
+                purpose: "members".into(),
+                tls: "required".into(),
+                ..api::Port::default()
+            };
+            health.ports = vec![port];
+            health.quorum_certificate =
+                Some(api::QuorumCertificate { is_usable, error: "expired".into() });
+        })
+    };
+
+    let rejected = report(vec![with_tls(1, true), with_tls(2, false), with_tls(6, false)]);
+    assert_eq!(rejected.json()["fault_tolerance"], 1);
+    assert_eq!(
+        rejected.certificate_lines(),
+        [
+            "critical: server.2 has an unusable quorum certificate (expired), so it cannot take part in an election"
+        ]
+    );
+
+    let mixed = report(vec![with_tls(1, true), healthy(2), zookeeper(3, "follower")]);
+    assert!(mixed.is_ok() && mixed.json()["fault_tolerance"] == 2);
+    let names = format!("warning: the quorum certificates of {} ", mixed.names[1..].join(", "));
+    assert!(mixed.certificate_lines().concat().starts_with(&names));
+
+    assert_eq!(report(vec![healthy(1), zookeeper(3, "follower")]).certificate_lines(), [""; 0]);
+}
+
+#[test]
 fn fault_tolerance_counts_only_voters_that_could_elect_a_leader() {
     let misses =
         |id, other: usize| oxkeeper(id, |it| it.members[other - 1].state = "missing".into());
