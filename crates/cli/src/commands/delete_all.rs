@@ -48,7 +48,8 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
         paths.iter().try_for_each(|path| deletion.delete(path))
     } else {
         let chroot_bytes = wire_text(context.target.chroot()).len();
-        let max_bytes = context.target.max_request_bytes();
+        // From 80 % of the limit on, the server's health check `request-size` warns.
+        let max_bytes = (context.target.max_request_bytes() * 4).saturating_sub(1) / 5;
         deletion.delete_in_batches(&split(&paths, batch_size, chroot_bytes, max_bytes));
         Ok(())
     };
