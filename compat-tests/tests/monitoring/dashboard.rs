@@ -1,6 +1,8 @@
 //! Checks that an ensemble under load exports every metric that `packaging/grafana` and
 //! `packaging/prometheus` use, and that those of the dashboard are not zero.
 
+mod outages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 

@@ -34,7 +34,7 @@ export function drawChart(chart, { columns, samples, events }) {
   const series = samples.map(sample => [sample[0], ...indexes.map(index => sample[index])]);
   const points = downsample(series, chart.aggregate);
   const max = Math.max(0, ...points.flatMap(point => point.slice(1)));
-  const latest = series.at(-1);
+  const latest = points.at(-1);
   const endMs = latest?.[0] ?? Date.now();
   const rangeMs = latest ? Math.max(MIN_RANGE_MS, endMs - series[0][0]) : MAX_RANGE_MS;
 

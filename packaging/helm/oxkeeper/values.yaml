@@ -150,7 +150,7 @@ prometheus:
   # Labels of the ServiceMonitor and the alerts. kube-prometheus-stack takes those whose label `release`
   # is the name of its own release. Unless it is set here or in commonLabels, it is kube-prometheus-stack.
   labels: {}
-  # Prometheus' own interval if empty.
+  # Prometheus' own interval if empty. The dashboard's rates need 30s or less.
   interval: ""
 
 # Labels and annotations of all objects and of the pods, and of the pods alone.

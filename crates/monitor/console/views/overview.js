@@ -6,6 +6,7 @@ import { byId, setDefinitions, setTable, setText } from '../dom.js';
 import * as format from '../format.js';
 
 /** @import { Chart } from '../chart.js' */
+/** @import { Column } from '../dom.js' */
 /** @import { Health, Incident, Member, Overview, Sample } from '../responses' */
 
 const MAX_EVENTS = 20;
@@ -46,6 +47,7 @@ export async function refresh() {
 
   const events = timeline.events.slice(0, MAX_EVENTS);
   byId('events').hidden = !events.length;
+  byId('events-legend').hidden = !events.length;
   setText('no-events', events.length ? '' : 'No elections, lost servers or slow fsyncs.');
   setTable(
     'events',
@@ -62,6 +64,12 @@ export async function refresh() {
 /** @param {Health} health */
 export function showHealth(health) {
   byId('ensemble').hidden = health.role === 'standalone';
+
+  // With a plain `clientPort`, no member's line has a client address.
+  /** @type {Column<Member>[]} */
+  const clientColumns = health.members.some(member => member.client)
+    ? [['Client address', clientAddress]]
+    : [];
   setTable(
     'members',
     health.members,
@@ -73,7 +81,7 @@ export function showHealth(health) {
       ],
       ['State', member => memberState(member, health), 'wrap'],
       ['Lag (txns)', member => member.behind ?? '', 'number'],
-      ['Client address', clientAddress],
+      ...clientColumns,
       ['Quorum address', member => member.address],
     ],
     member => member.state === 'missing',

@@ -99,7 +99,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("monitoring::alerts", &[&PROMETHEUS], &[Background]),
     ("monitoring::collectors", &[&JAVA, &GO], &[Background]),
     ("monitoring::console", &[&JAVA, &BROWSER, &NETWORK], &[Background, OwnNetwork]),
-    ("monitoring::dashboard", &[], &[LoadGenerator]),
+    ("monitoring::dashboard", &[&PROMETHEUS], &[LoadGenerator]),
     ("monitoring::four_letter_commands", &[&JAVA], &[Background]),
     ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[Threads(10)]),
     (
