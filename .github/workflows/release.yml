@@ -33,8 +33,12 @@ jobs:
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -x "## ${GITHUB_REF_NAME#v} ([0-9-]*)" CHANGELOG.md
+      - name: Upgrade the packages, since Debian removes the sources of superseded versions
+        run: DEBIAN_FRONTEND=noninteractive apt-get -qq -y upgrade
       - run: cargo xtask prerequisites packaging gssapi arm64
       - run: cargo xtask dist --target x86_64 --target aarch64
+      - name: Check that the sources of the bundled Debian packages are complete
+        run: ls "target/dist/oxkeeper-${GITHUB_REF_NAME#v}-debian-sources-"{x86_64,aarch64}.tar
       - uses: actions/upload-artifact@v6
         with:
           name: dist

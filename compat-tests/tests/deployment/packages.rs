@@ -9,7 +9,7 @@
 //! | `package migration` | boots systemd with an ensemble of three ZooKeeper servers, and takes one member through installation, upgrade, rollback and purge: from Debian's packages, and from a tarball layout with the Debian package and with the RPM (whose scriptlets Debian's `rpm` runs) |
 //! | `source packages` | builds Debian packages and RPMs from the source tarball with Debian's Rust and no network, runs lintian, and runs the service and the examples in a bare Debian |
 //! | `cargo install` (soak only) | installs the last commit with `cargo install --locked --git`, and starts it |
-//! | `static binary` | builds the binary with static glibc, and runs it in an empty root |
+//! | `static binary` | builds the binary with static glibc, runs it in an empty root, and reloads it in the default image |
 //! | `arm64 packages` | builds for arm64, and runs the packages' program, the C library's tests and the image's program under qemu, the last with pages of 64 KiB |
 //! | `arm64 unit tests` (soak only) | runs `cargo test` under qemu. It skips the test files that start an arm64 program, the three that are too slow there (`corruption`, `power_loss`, `standalone`), and two tests of `madvise`, which qemu ignores |
 //! | `arm64 scripts` | compares the server under qemu with Java's |
@@ -24,6 +24,7 @@ mod reloads;
 mod root;
 mod service_user;
 mod source;
+mod static_binary;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -730,7 +731,7 @@ fn static_binary_runs_in_an_empty_chroot() {
     let found = run_ok("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
     assert_notices(
         entries(&unpacked, "")[0].as_path(),
-        &["aws-lc/LICENSE", "\nglibc: LGPL-2.1-or-later\n"],
+        &["aws-lc/LICENSE", &format!("\nglibc {} (Debian): LGPL", static_binary::glibc_version())],
     );
     let root = directory.path.join("root");
     fs::create_dir_all(root.join("etc")).expect("writable");

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::arch::{Arch, add_rust_target};
 use crate::clients::target;
+use crate::debian_source::{self, SourcePackage};
 use crate::dependencies::UNOPTIMISED;
 use crate::process::{cargo, execute, text};
 use crate::sysroot;
@@ -35,6 +36,8 @@ pub(crate) struct Build {
     pub program: Option<PathBuf>,
     /// Directory of the C library's shared libraries and archives.
     pub libraries: Option<PathBuf>,
+    /// The glibc in the static program. It is unknown for one that was given, or not built on Debian.
+    pub static_glibc: Option<SourcePackage>,
 }
 
 /// The arguments behind an option.
@@ -59,6 +62,7 @@ impl Build {
             uses_sysroot: false,
             program: None,
             libraries: None,
+            static_glibc: None,
         }
     }
 
@@ -111,7 +115,7 @@ impl Build {
 
     /// Builds the static program with glibc. musl would ignore the DNS search list for some names
     /// that ZooKeeper resolves.
-    pub(crate) fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
+    pub(crate) fn static_program(&mut self, root: &Path) -> Result<PathBuf, String> {
         let triple = self.arch.triple()?;
         self.arch.check_tools()?;
         check_static_glibc(self.arch)?;
@@ -120,8 +124,13 @@ impl Build {
         let directory = target().join("static");
         let mut build = self.cargo(root, SHIPPED, Some(&triple))?;
         build.args(["-p", "oxkeeper", "--target-dir"]).arg(&directory);
+
+        // Cargo does not notice a new glibc, so an unused flag with its version forces the build.
+        self.static_glibc = debian_source::of_static_glibc(self.arch).ok();
+        let version = self.static_glibc.as_ref().map_or("", |glibc| &glibc.version);
         let flags = std::env::var("RUSTFLAGS").unwrap_or_default();
-        execute(build.env("RUSTFLAGS", format!("{flags} -C target-feature=+crt-static")))?;
+        let flags = format!("{flags} -C target-feature=+crt-static --cfg=glibc=\"{version}\"");
+        execute(build.env("RUSTFLAGS", flags))?;
         Ok(directory.join(triple).join(self.directory_name(SHIPPED)).join("oxkeeper"))
     }
 

@@ -9,14 +9,17 @@ use std::process::Command;
 use crate::arch::Arch;
 use crate::build::{self, Build};
 use crate::clients::target;
+use crate::debian_source;
 use crate::install::{Layout, Request};
 use crate::process::{output, text};
 use crate::stage::{self, StagingDir, names_in, path_error};
 
+mod debian_sources;
 mod image;
 mod packages;
 mod source;
 
+use debian_sources::BundledSources;
 pub(crate) use image::digest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -33,6 +36,7 @@ kinds; without one, all:
   deb, rpm                the server and the C library
   image, debug-image      OCI images, without and with a shell
   kerberos-image          the OCI image with the GSSAPI library
+  debian-sources          downloads the source of the Debian packages in the kinds before it
 options:
   --out DIR               write there instead of target/dist
   --quick                 compress less
@@ -51,6 +55,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("image", image::plain),
     ("debug-image", image::with_shell),
     ("kerberos-image", image::with_kerberos),
+    ("debian-sources", debian_sources::archive),
 ];
 
 /// Inputs and settings of the packages.
@@ -62,6 +67,7 @@ struct Dist {
     is_prebuilt: bool,
     builds_static: bool,
     static_program: Option<PathBuf>,
+    bundled: BundledSources,
     is_quick: bool,
     epoch_seconds: String,
 }
@@ -91,6 +97,7 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
         is_prebuilt: false,
         builds_static: false,
         static_program: None,
+        bundled: BundledSources::default(),
         is_quick: false,
         epoch_seconds: std::env::var("SOURCE_DATE_EPOCH")
             .unwrap_or_else(|_| RELEASED_EPOCH_SECONDS.to_string()),
@@ -139,6 +146,17 @@ impl Dist {
         Ok(self.static_program.clone())
     }
 
+    /// Records the sources of the libraries in a program, if it is static.
+    fn add_static_sources(&mut self, program: &Path) -> Result<(), String> {
+        if build::is_static(program)? {
+            let unknown = || format!("the version of the C library in {}", program.display());
+            let glibc = self.build.static_glibc.clone().ok_or_else(unknown);
+            let libgcc = debian_source::of_static_libgcc(self.build.arch);
+            self.bundled.add(glibc.and_then(|glibc| Ok([glibc, libgcc?])));
+        }
+        Ok(())
+    }
+
     /// Installs parts with this program, which loses its debug symbols.
     fn install(
         &self,
@@ -147,7 +165,8 @@ impl Dist {
         program: &Path,
     ) -> Result<(), String> {
         let (arch, program) = (self.build.arch, Some(program.to_owned()));
-        let build = Build { arch, program, ..Build::new() };
+        let static_glibc = self.build.static_glibc.clone();
+        let build = Build { arch, program, static_glibc, ..Build::new() };
         Request { parts: parts.to_vec(), layout, build, should_strip: true }.run(&self.root)
     }
 
@@ -161,6 +180,7 @@ impl Dist {
             println!("skipped: there is no static program");
             return Ok(());
         };
+        self.add_static_sources(&program)?;
         self.tarball_of(&program, &format!("oxkeeper-{VERSION}-static-{}", self.build.arch.0))
     }
 

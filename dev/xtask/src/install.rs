@@ -187,7 +187,7 @@ impl Request {
     fn program(&mut self, root: &Path) -> Result<(), String> {
         let program = self.build.program(root)?;
         let mut notices = Notices::of(root, notices::PROGRAM, self.build.arch)?;
-        notices.add_static_libc(&program)?;
+        notices.add_static_libc(&program, self.build.static_glibc.as_ref())?;
         notices.install(root, &self.layout.documents())?;
         self.binary(&program, &self.layout.stage("bin"), "oxkeeper", "--strip-all")?;
         // The link is relative, so that an unpacked tarball can be moved.

@@ -11,6 +11,7 @@ mod build;
 mod capi;
 mod clients;
 mod coverage;
+mod debian_source;
 mod dependencies;
 mod dist;
 mod faults;

@@ -7,7 +7,6 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const MODIFYING_REQUESTS: &[&str] = &[
     "GET /commands/stat_reset",
     "GET /commands/crst",
@@ -40,7 +39,7 @@ fn status_with_headers(port: u16, request: &str, headers: &str) -> u16 {
 }
 
 fn run(line: &str) -> String {
-    let output = Command::new(BINARY).args(line.split(' ')).output().unwrap();
+    let output = Command::new(crate::binary()).args(line.split(' ')).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
@@ -55,7 +54,7 @@ fn every_modifying_request_needs_an_explicit_grant() {
          oxkeeper.endSession.enabled=true\nDigestAuthenticationProvider.superDigest={}\n",
         run("digest super:secret")
     );
-    let server = Server::start(BINARY, directory.path(), &options).unwrap();
+    let server = Server::start(crate::binary(), directory.path(), &options).unwrap();
     let acl = format!("world:anyone:cdrwa,digest:{}:cdrwa", run("digest ops:secret"));
     run(&format!("cli -server {} setAcl / {acl}", server.address));
     wait_until("readiness", || status(port, "GET /readyz", None) == 200);
@@ -85,7 +84,7 @@ fn credentials_of_a_login_proxy_grant_and_deny_nothing() {
         "clientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n\
          oxkeeper.console.edit=true\noxkeeper.endSession.enabled=true\n"
     );
-    let server = Server::start(BINARY, directory.path(), &options).unwrap();
+    let server = Server::start(crate::binary(), directory.path(), &options).unwrap();
     wait_until("readiness", || status(port, "GET /readyz", None) == 200);
 
     // The default ACL of `/` admits any credentials that the server accepts.

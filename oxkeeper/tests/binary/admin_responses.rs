@@ -12,7 +12,6 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const EXPECTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/binary/admin_responses.txt");
 
 /// The name of a child and the data of `/locked`, which only `ops` may read.
@@ -78,7 +77,7 @@ const TARGETS: &[&str] = &[
 ];
 
 fn run(arguments: &[&str]) -> String {
-    let output = Command::new(BINARY).args(arguments).output().unwrap();
+    let output = Command::new(crate::binary()).args(arguments).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
@@ -98,7 +97,7 @@ impl Admin {
              DigestAuthenticationProvider.superDigest={}\n{options}",
             run(&["digest", "super:secret"])
         );
-        let server = Server::start(BINARY, directory, &options).unwrap();
+        let server = Server::start(crate::binary(), directory, &options).unwrap();
 
         let credentials = directory.join("credentials");
         fs::write(&credentials, "ops:secret").unwrap();

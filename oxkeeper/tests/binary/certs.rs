@@ -10,7 +10,7 @@ use oxkeeper_keystore::Certificate;
 use oxkeeper_testkit::TemporaryDirectory;
 
 fn certs(directory: &Path, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    let mut command = Command::new(crate::binary());
     command.arg("certs").arg("--dir").arg(directory).args(arguments).output().expect("it runs")
 }
 

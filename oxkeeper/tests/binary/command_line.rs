@@ -7,10 +7,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
-
 fn command(directory: &Path, line: &str) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(crate::binary());
     command.args(line.split(' ')).current_dir(directory).env_clear();
     command
 }
@@ -96,7 +94,7 @@ fn status_4lw_and_bench_accept_the_server_option() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let settings = format!("{LOOPBACK_ONLY}\n4lw.commands.whitelist=hash");
-    let server = Server::start(BINARY, directory, &settings).unwrap();
+    let server = Server::start(crate::binary(), directory, &settings).unwrap();
 
     for (line, code, part) in [
         ("status -server HOST", 0, "HOST  standalone"),
@@ -134,11 +132,15 @@ fn cleanup_fails_if_it_cannot_delete_an_old_file() {
 
     let cleanup = |mode| {
         fs::set_permissions(&files, fs::Permissions::from_mode(mode)).unwrap();
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(crate::binary());
         if fs::metadata(&files).unwrap().uid() == 0 {
             // Otherwise root ignores the mode.
             command = Command::new("setpriv");
-            command.args(["--bounding-set=-dac_override", "--inh-caps=-dac_override", BINARY]);
+            command.args([
+                "--bounding-set=-dac_override",
+                "--inh-caps=-dac_override",
+                crate::binary(),
+            ]);
         }
         command.args(["cleanup", "--config", "zoo.cfg"]).current_dir(directory).output().unwrap()
     };
@@ -157,7 +159,7 @@ fn the_entrypoint_ignores_only_unrelated_variables_that_are_not_utf_8() {
 
     for (name, code) in [("OWNER", 0), ("ZOO_CFG_ssl_keyStore_password", 2), ("JVMFLAGS", 2)] {
         let directory = tempfile::tempdir().unwrap();
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = std::process::Command::new(crate::binary());
         command.arg0("docker-entrypoint.sh").arg("true");
         command.env("ZOOCFGDIR", directory.path()).env("ZOO_DATA_DIR", directory.path());
         let output = command.env(name, std::ffi::OsStr::from_bytes(b"Ren\xe9")).output().unwrap();

@@ -44,7 +44,7 @@ fn wait_for_log(ensemble: &Ensemble, text: &str) {
 
 /// Runs the binary in the standalone server's directory. Returns its exit code and output.
 fn run(ensemble: &Ensemble, arguments: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    let mut command = Command::new(crate::binary());
     command.args(arguments.split(' ')).current_dir(ensemble.home(2));
     let output = command.output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())

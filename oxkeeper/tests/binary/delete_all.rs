@@ -29,7 +29,7 @@ fn batches_fit_the_request_limit_and_only_zkcli_hides_a_failure() {
     }
 
     let delete_all = |frontend: &str, chroot: &str, path: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = Command::new(crate::binary());
         command.args([frontend, "-Djute.maxbuffer=4000000", "-server"]);
         command.arg(format!("{}{chroot}", ensemble.address(1))).args(["deleteall", path]);
         let output = command.output().unwrap();
@@ -39,4 +39,5 @@ fn batches_fit_the_request_limit_and_only_zkcli_hides_a_failure() {
     assert_eq!(delete_all(ZKCLI, "", "/zookeeper"), (Some(0), true));
     assert_eq!(delete_all(CLI, &chroot, "/a"), (Some(0), false));
     assert!(client.get(&format!("{chroot}/a"), false).is_err());
+    assert!(!ensemble.expect(1, "hlth", "findings").contains("request-size"));
 }

@@ -12,7 +12,6 @@ use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{Ensemble, LOOPBACK_ONLY, Server};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
 
 fn settings(more: &str) -> String {
@@ -21,7 +20,7 @@ fn settings(more: &str) -> String {
 
 /// Returns all that the binary prints.
 fn run(arguments: &[&str]) -> String {
-    let output = Command::new(BINARY).args(arguments).output().unwrap();
+    let output = Command::new(crate::binary()).args(arguments).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into()
 }
 
@@ -44,7 +43,7 @@ fn wait_for_text(expected: &str, read: impl Fn() -> String) -> String {
 fn start_member(member: &mut Server, edit_config: impl FnOnce(String) -> String) {
     let path = member.config_path();
     fs::write(&path, edit_config(fs::read_to_string(&path).unwrap())).unwrap();
-    member.spawn(Command::new(BINARY).arg(path)).unwrap();
+    member.spawn(Command::new(crate::binary()).arg(path)).unwrap();
 }
 
 /// Forwards connections to `target`, and pauses before each 4 KiB that come back.
@@ -73,7 +72,7 @@ fn slow_relay(target: SocketAddr, pause: fn(usize) -> Duration) -> SocketAddr {
 #[test]
 fn tls_client_on_the_plaintext_port_is_named_on_both_sides() {
     let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(BINARY, directory.path(), &settings("")).unwrap();
+    let server = Server::start(crate::binary(), directory.path(), &settings("")).unwrap();
     let address = server.address.to_string();
     let secure = "-Dzookeeper.client.secure=true";
     let trust = format!("-Dzookeeper.ssl.trustStore.location={STORES}/ca.pem");
@@ -95,7 +94,7 @@ fn sasl_without_jaas_and_a_wrong_ensemble_name_are_reported() {
          authProvider.2=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n\
          ensembleAuthName=east",
     );
-    let server = Server::start(BINARY, directory.path(), &providers).unwrap();
+    let server = Server::start(crate::binary(), directory.path(), &providers).unwrap();
     let address = server.address.to_string();
     let jaas = directory.path().join("client.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
@@ -139,7 +138,7 @@ fn quorum_tls_mismatch_is_named_on_both_members_and_by_preflight() {
 #[ignore = "part of the release check"]
 fn shell_reaches_servers_that_are_slower_than_their_share_of_the_timeout() {
     let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(BINARY, directory.path(), &settings("")).unwrap();
+    let server = Server::start(crate::binary(), directory.path(), &settings("")).unwrap();
     let pause = |index| Duration::from_secs(if index == 0 { 3 } else { 0 });
     let relays = [(); 5].map(|()| slow_relay(server.address, pause).to_string());
     let output = run(&["cli", "-timeout", "10000", "-server", &relays.join(","), "ls", "/"]);

@@ -142,7 +142,7 @@ fn run_step(ensemble: &Ensemble, step: usize) -> bool {
         page.examples("sh").filter(|block| block.section == "Shorten the server list").collect();
     assert_eq!(blocks.len(), 4, "each block of the runbook needs a test");
 
-    let binaries = Path::new(env!("CARGO_BIN_EXE_oxkeeper")).parent().unwrap();
+    let binaries = Path::new(crate::binary()).parent().unwrap();
     let mut shell = Command::new("sh");
     shell
         .args(["-ec", &blocks[step].text])

@@ -47,7 +47,7 @@ impl Ensemble {
     /// Starts a server on its files as they are.
     pub(crate) fn spawn(&mut self, id: usize) {
         let home = self.home(id);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = Command::new(crate::binary());
         command.arg("./zoo.cfg").current_dir(&home);
         self.running.insert(id, Process::spawn(&mut command, &home.join("log")).unwrap());
     }
@@ -78,7 +78,7 @@ impl Ensemble {
     }
 
     pub(crate) fn restore(&self, arguments: &str) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = Command::new(crate::binary());
         command.args(["restore", "--member", "--move-aside"]).args(arguments.split(' '));
         let output = command.current_dir(&self.directory).output().unwrap();
         assert!(output.status.success(), "{output:?}");

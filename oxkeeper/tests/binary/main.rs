@@ -12,9 +12,19 @@ mod ensemble;
 mod manual;
 mod membership_changes;
 mod network_backup;
+mod quorum_certificates;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod running_server;
 mod shell;
 mod smoke;
 mod status;
 mod stopped_log_reader;
+mod timestamps;
+
+use std::sync::LazyLock;
+
+/// Returns the binary under test. The release check names other builds in `OXKEEPER_BIN`.
+fn binary() -> &'static str {
+    static OTHER: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("OXKEEPER_BIN").ok());
+    OTHER.as_deref().unwrap_or(env!("CARGO_BIN_EXE_oxkeeper"))
+}

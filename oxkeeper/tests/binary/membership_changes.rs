@@ -105,7 +105,7 @@ fn a_new_ensemble_can_be_backed_up_before_its_first_write() {
     let admin = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort";
     ensemble.start(1, 1, &format!("{admin}={port}"));
     ensemble.expect(1, "srvr", "Mode: leader");
-    let mut backup = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    let mut backup = Command::new(crate::binary());
     backup.args(["backup", "--server", &format!("127.0.0.1:{port}"), "--to", "saved"]);
     let output = backup.current_dir(&ensemble.directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -30,7 +30,7 @@ impl Sandbox {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        let mut command = Command::new(crate::binary());
         command.args(line.split_whitespace()).current_dir(&self.0);
         command
     }
@@ -50,7 +50,7 @@ impl Sandbox {
             "dataDir={data}\nclientPortAddress=127.0.0.1\npreAllocSize=64\n\
              admin.serverAddress=127.0.0.1\nadmin.serverPort={admin}\n{options}"
         );
-        let server = Server::start(env!("CARGO_BIN_EXE_oxkeeper"), self.0.path(), &text).unwrap();
+        let server = Server::start(crate::binary(), self.0.path(), &text).unwrap();
         // The AdminServer may start after the client port.
         oxkeeper_testkit::wait_for_ok("the AdminServer", || {
             TcpStream::connect(("127.0.0.1", admin))

@@ -9,7 +9,6 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const QUORUM_PEER_MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 const HQUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer start";
 /// The variables of the container image, in which the log goes to standard output.
@@ -65,7 +64,7 @@ impl Host {
 
     fn preflight(&self, lines: &str, flags: &str) -> String {
         self.write_config("new.cfg", lines);
-        let mut command = self.command(BINARY);
+        let mut command = self.command(crate::binary());
         command.args(["preflight", "new.cfg"]).env("SERVER_JVMFLAGS", flags);
         let output = command.output().unwrap();
         let report = String::from_utf8(output.stdout).unwrap();
@@ -157,7 +156,7 @@ fn hquorumpeer_has_the_limits_of_hbase() {
 fn image_logs_to_stdout_and_conf_overrides_an_edited_file() {
     let mut host = Host::new();
     host.write_config("new.cfg", "maxSessionTimeout=90000\n4lw.commands.whitelist=conf");
-    let mut command = host.command(BINARY);
+    let mut command = host.command(crate::binary());
     command.arg("new.cfg").envs(LOG_TO_STDOUT);
     let pid = host.process.insert(command.spawn().unwrap()).id();
     let log = host.read_until("Serving on");
@@ -173,7 +172,8 @@ fn image_logs_to_stdout_and_conf_overrides_an_edited_file() {
 fn only_the_replaced_servers_ports_and_directories_are_ok() {
     let mut host = Host::new();
     host.write_config("old.cfg", "");
-    host.process = Some(host.command(BINARY).arg("old.cfg").envs(LOG_TO_STDOUT).spawn().unwrap());
+    host.process =
+        Some(host.command(crate::binary()).arg("old.cfg").envs(LOG_TO_STDOUT).spawn().unwrap());
     host.read_until("Serving on");
     let report = host.preflight("", "");
     let own_port = format!("ok       clientPort {} is in use by the server", host.port);
@@ -205,7 +205,7 @@ fn only_the_replaced_servers_ports_and_directories_are_ok() {
 #[test]
 fn rollback_check_covers_quorum_stores_and_needs_compatible_with() {
     let host = Host::new();
-    assert!(host.command(BINARY).arg("certs").output().unwrap().status.success());
+    assert!(host.command(crate::binary()).arg("certs").output().unwrap().status.success());
     let certs = host.directory.path().join("certs");
     fs::rename(certs.join("ca.pem"), certs.join("ca.crt")).unwrap();
     fs::create_dir(host.directory.path().join("data")).unwrap();
@@ -232,7 +232,7 @@ fn server_without_a_configuration_does_not_impersonate_the_tarballs_member() {
         fs::create_dir(host.directory.path().join(directory)).unwrap();
     }
     let link = host.directory.path().join("bin/oxkeeper");
-    std::os::unix::fs::symlink(BINARY, &link).unwrap();
+    std::os::unix::fs::symlink(crate::binary(), &link).unwrap();
     host.write("bin/zkServer.sh", "");
     host.write("data/myid", "1");
     host.write("conf/zoo.cfg", "dataDir=data\nserver.1=a:2888:3888;2181\nserver.2=b:2888:3888");

@@ -8,8 +8,6 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 use tempfile::TempDir;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
-
 struct Fixture {
     server: Server,
     directory: TempDir,
@@ -18,7 +16,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let server = Server::start(BINARY, directory.path(), LOOPBACK_ONLY).unwrap();
+        let server = Server::start(crate::binary(), directory.path(), LOOPBACK_ONLY).unwrap();
         let fixture = Self { server, directory };
         fixture.write("stdin", b"");
         fixture
@@ -31,7 +29,7 @@ impl Fixture {
     /// Checks the exit code, and returns standard output followed by standard error.
     fn run(&self, line: &str, code: i32) -> String {
         let input = File::open(self.directory.path().join("stdin")).unwrap();
-        let mut command = Command::new(BINARY);
+        let mut command = Command::new(crate::binary());
         command.args(line.split_whitespace()).current_dir(&self.directory).stdin(input);
         let output = command.output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

@@ -13,8 +13,6 @@ use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
-
 /// Points the link by which a server is started at a program.
 fn install(directory: &Path, binary: &Path) {
     let link = directory.join("oxkeeper");
@@ -25,15 +23,16 @@ fn install(directory: &Path, binary: &Path) {
 /// Runs `oxkeeper reload`. Returns its exit code and all that it prints.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn reload(process: u32) -> (Option<i32>, String) {
-    let output =
-        std::process::Command::new(BINARY).args(["reload", "--pid", &process.to_string()]).output();
+    let output = std::process::Command::new(crate::binary())
+        .args(["reload", "--pid", &process.to_string()])
+        .output();
     let output = output.expect("the program starts");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }
 
 /// Starts a server on the data in this directory, and waits until it serves.
 fn start(directory: &Path) -> Server {
-    install(directory, Path::new(BINARY));
+    install(directory, Path::new(crate::binary()));
     Server::start(directory.join("oxkeeper"), directory, LOOPBACK_ONLY).unwrap()
 }
 
@@ -90,12 +89,12 @@ fn clients_stay_connected_during_successful_and_rejected_reloads() {
 
     let other_directory = format!("dataDir={}", directory.join("other").display());
     for (line, binary, exit_code, message) in [
-        ("tickTime=soon", BINARY, 1, "tickTime"),
-        (&other_directory, BINARY, 3, "dataDir has changed"),
+        ("tickTime=soon", crate::binary(), 1, "tickTime"),
+        (&other_directory, crate::binary(), 3, "dataDir has changed"),
         ("", "/bin/true", 1, "returned no result"),
         ("", "/nowhere", 1, "cannot execute"),
-        ("4lw.commands.whitelist=srvr,ruok", BINARY, 0, "1 connections kept, 0 closed"),
-        ("4lw.commands.whitelist=srvr,ruok", BINARY, 0, "1 connections kept, 0 closed"),
+        ("4lw.commands.whitelist=srvr,ruok", crate::binary(), 0, "1 connections kept, 0 closed"),
+        ("4lw.commands.whitelist=srvr,ruok", crate::binary(), 0, "1 connections kept, 0 closed"),
     ] {
         fs::write(&configuration, format!("{original}{line}\n")).unwrap();
         install(directory, Path::new(binary));
@@ -128,8 +127,11 @@ fn writes_continue_after_a_failed_exec() {
     let [script, shell] = ["script", "sh"].map(|name| directory.path().join(name));
     // It passes the check before the reload, but deletes its own interpreter.
     symlink("/bin/sh", &shell).unwrap();
-    fs::write(&script, format!("#!{0}\n/bin/rm '{0}'\nexec '{BINARY}' \"$@\"\n", shell.display()))
-        .unwrap();
+    fs::write(
+        &script,
+        format!("#!{0}\n/bin/rm '{0}'\nexec '{1}' \"$@\"\n", shell.display(), crate::binary()),
+    )
+    .unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     let server = start(directory.path());
     let (client, _events) = connect(&server);
@@ -141,7 +143,7 @@ fn writes_continue_after_a_failed_exec() {
     assert!(!shell.exists(), "the check has not run: {text}");
     client.create("/after", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
 
-    install(directory.path(), Path::new(BINARY));
+    install(directory.path(), Path::new(crate::binary()));
     assert_eq!(reload(server.pid().unwrap()).0, Some(0));
     client.get("/before", false).and_then(|_| client.get("/after", false)).unwrap();
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 /// Waits until `status --cluster` has these rows, given as id, vote and lag, and this fault
 /// tolerance. `named` are the servers on its command line.
 fn expect(ensemble: &Ensemble, named: &[usize], rows: &[(usize, &str)], fault_tolerance: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    let mut command = Command::new(crate::binary());
     command.args(["status", "--cluster"]);
     command.args(named.iter().map(|id| ensemble.address(*id).to_string()));
 

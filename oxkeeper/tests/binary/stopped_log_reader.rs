@@ -14,7 +14,7 @@ fn the_server_drops_log_lines_and_keeps_serving() {
     let ensemble = Ensemble::new();
     ensemble.configure(1, 0, &format!("clientPort={}", ensemble.address(1).port()));
     let (reader, writer) = io::pipe().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    let mut command = Command::new(crate::binary());
     command.arg("./zoo.cfg").current_dir(ensemble.home(1)).env("RUST_LOG", "debug");
     command.stdout(writer.try_clone().unwrap()).stderr(writer);
     let _server = ChildGuard::spawn(&mut command);

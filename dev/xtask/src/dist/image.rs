@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{Dist, VERSION, suffix};
 use crate::arch::Arch;
 use crate::build::commit;
+use crate::debian_source::{self, SourcePackage};
 use crate::install::Layout;
 use crate::process::{output, text};
 use crate::stage::{StagingDir, names_in, path_error, read};
@@ -45,6 +46,8 @@ const KERBEROS_LIBRARIES: [&str; 3] =
 /// Files of an image in its stage.
 const CONFIGURATION: &str = "config.json";
 const LAYER: &str = "layer.tar.gz";
+
+const PACKAGE_RECORDS: &str = "var/lib/dpkg/status.d";
 
 const REVISION: &str = "org.opencontainers.image.revision";
 
@@ -116,7 +119,12 @@ fn shared_libraries(binary: &Path) -> Vec<PathBuf> {
 
 /// Creates the files of an image: the binary, links with the names of the scripts, and `extras`,
 /// which are binaries or libraries of this machine.
-fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<StagingDir, String> {
+fn files(
+    dist: &mut Dist,
+    program: &Path,
+    shell: &str,
+    extras: &[&str],
+) -> Result<StagingDir, String> {
     if crate::build::is_static(program)? && !crate::build::contains_glibc(program) {
         return Err(format!(
             "{} is not linked with glibc, and would not resolve all names that ZooKeeper does",
@@ -129,9 +137,18 @@ fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<St
     for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {
         stage.link("/usr/bin/oxkeeper", name)?;
     }
+    dist.add_static_sources(program)?;
+    if let Some(glibc) = &dist.build.static_glibc
+        && crate::build::is_static(program)?
+    {
+        stage.text(&format!("{PACKAGE_RECORDS}/libc6"), &libc_record(glibc, dist.build.arch))?;
+    }
+
     let mut host_files: BTreeSet<PathBuf> = extras.iter().map(PathBuf::from).collect();
     host_files.extend(extras.iter().map(Path::new).chain([program]).flat_map(shared_libraries));
-    copy_from_host(&stage, &host_files)?;
+    for package in copy_from_host(&stage, &host_files)? {
+        dist.bundled.add(debian_source::of_package(&package));
+    }
 
     let users =
         format!("root:x:0:0:root:/:{shell}\nzookeeper:x:1000:1000:ZooKeeper:/data:{shell}\n");
@@ -139,6 +156,8 @@ fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<St
     stage.text("etc/group", "root:x:0:\nzookeeper:x:1000:\n")?;
     // Container runtimes replace this file.
     stage.text("etc/hosts", "127.0.0.1 localhost\n::1 localhost\n")?;
+    // Otherwise glibc resolves a name only to its first line there.
+    stage.text("etc/host.conf", "multi on\n")?;
     stage.text("etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")?;
     let sample = "conf/zoo_sample.cfg";
     stage.copy(&dist.root.join("packaging").join(sample), sample, 0o644)?;
@@ -151,11 +170,22 @@ fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<St
     Ok(stage)
 }
 
+/// Describes the glibc in a static program as an installed package, which scanners look for.
+fn libc_record(SourcePackage { name, version }: &SourcePackage, arch: Arch) -> String {
+    format!(
+        "Package: libc6\nStatus: install ok installed\nArchitecture: {}\nSource: {name}\n\
+         Version: {version}\nDescription: GNU C Library, linked into /usr/bin/oxkeeper\n",
+        arch.debian_name()
+    )
+}
+
 /// Copies programs and shared libraries of this machine, with the notices of their Debian packages.
-fn copy_from_host(stage: &StagingDir, files: &BTreeSet<PathBuf>) -> Result<(), String> {
+/// Returns those packages.
+fn copy_from_host(stage: &StagingDir, files: &BTreeSet<PathBuf>) -> Result<Vec<String>, String> {
     let copy = |file: &Path, mode| stage.copy(file, &file.to_string_lossy()[1..], mode);
+    let mut packages = Vec::new();
     if files.is_empty() {
-        return Ok(());
+        return Ok(packages);
     }
     let mut search = Command::new("dpkg-query");
     search.arg("--search");
@@ -171,11 +201,13 @@ fn copy_from_host(stage: &StagingDir, files: &BTreeSet<PathBuf>) -> Result<(), S
         // The version tells users which sources and security advisories apply.
         let qualified = line.split(": ").next().unwrap_or_default();
         let status = output(Command::new("dpkg-query").args(["--status", qualified]))?;
-        stage.put(&format!("var/lib/dpkg/status.d/{package}"), status, 0o644)?;
+        stage.put(&format!("{PACKAGE_RECORDS}/{package}"), status, 0o644)?;
+        packages.push(qualified.to_owned());
     }
     // The notices refer to these texts.
     let licences = Path::new("/usr/share/common-licenses");
-    names_in(licences)?.iter().try_for_each(|name| copy(&licences.join(name), 0o644))
+    names_in(licences)?.iter().try_for_each(|name| copy(&licences.join(name), 0o644))?;
+    Ok(packages)
 }
 
 fn publish(dist: &Dist, files: &StagingDir, tag: &str) -> Result<(), String> {

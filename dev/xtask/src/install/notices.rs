@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::arch::Arch;
 use crate::build;
+use crate::debian_source::SourcePackage;
 use crate::process::{cargo, output, text};
 use crate::stage::{StagingDir, files_below, read};
 
@@ -32,6 +33,10 @@ const GLIBC_FILES: &[&str] = &[
     "/usr/share/licenses/glibc/LICENSES",
     "/usr/share/licenses/glibc/COPYING.LIB",
 ];
+const GLIBC_SOURCE: &str = "\
+The source of this version is in the archive oxkeeper-VERSION-debian-sources-PROCESSOR.tar, which is
+published beside this release. To link Oxkeeper with another glibc, run `cargo xtask dist static` in
+Oxkeeper's source on a machine that has that glibc.";
 const MUSL_FILES: &[&str] =
     &["/usr/share/doc/musl/copyright", "/usr/share/licenses/musl-libc/COPYRIGHT"];
 
@@ -104,12 +109,20 @@ impl Notices {
     }
 
     /// Adds the notices of this machine's glibc or musl, if a program contains one of them.
-    pub(crate) fn add_static_libc(&mut self, program: &Path) -> Result<(), String> {
+    pub(crate) fn add_static_libc(
+        &mut self,
+        program: &Path,
+        glibc: Option<&SourcePackage>,
+    ) -> Result<(), String> {
         if !build::is_static(program)? {
             return Ok(());
         }
+        let glibc_name = match glibc {
+            Some(SourcePackage { version, .. }) => format!("glibc {version} (Debian)"),
+            None => "glibc (version unknown)".to_owned(),
+        };
         let (name, licence, files) = if build::contains_glibc(program) {
-            ("glibc", "LGPL-2.1-or-later", GLIBC_FILES)
+            (glibc_name.as_str(), "LGPL-2.1-or-later", GLIBC_FILES)
         } else {
             ("musl", "MIT", MUSL_FILES)
         };
@@ -124,6 +137,9 @@ impl Notices {
         self.components.push((name.to_owned(), licence.to_owned()));
         for file in found {
             self.add_text(name, &read(file)?);
+        }
+        if glibc.is_some() {
+            self.add_text(name, GLIBC_SOURCE);
         }
         Ok(())
     }

@@ -16,13 +16,13 @@ use super::builds::{
 };
 use super::checks::{DEBUG_BUILD, RELEASE_BUILD};
 use super::step::Step;
-use super::{black_box, quick, simulations};
+use super::{black_box, quick, simulations, static_binary};
 use crate::arch::Arch;
 use crate::build::SHIPPED;
 use crate::clients::target;
 use crate::prerequisites::{
     CLUSTER_HOST, HBASE, HELM, HUGE_PAGES, JAVA, JAVA_3_10, KAFKA, KDC, KILL, MICROMAMBA, NETWORK,
-    OLD_JAVA, PACKAGING, Prerequisite, SECURE_C_CLIENT, TLS_TOOLS, XFS,
+    OLD_JAVA, PACKAGING, Prerequisite, SECURE_C_CLIENT, STRACE, TLS_TOOLS, XFS,
 };
 use crate::stage::files_below;
 use crate::sysroot;
@@ -189,6 +189,7 @@ pub(super) fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
     // The soak draws seeds of its own.
     if suite == Suite::ReleaseCheck {
         steps.extend(simulations::release_steps(env!("CARGO_PKG_VERSION")));
+        steps.extend(static_binary::steps());
     }
     steps
 }
@@ -261,7 +262,7 @@ fn with_needs(step: Step, module: &str) -> Step {
         "kubernetes_accepts" => step.skip_without(&MICROMAMBA),
         "xfs" => step.skip_without(&XFS),
         "deployment::reload" | "deployment::upgrade" => step.after(&[PREVIOUS_BUILD]),
-        "static binary" => step.after(&[STATIC_BUILD]),
+        "static binary" => step.after(&[STATIC_BUILD]).needs(&[&STRACE]),
         "arm64 packages" => {
             step.after(&[ARM64_BUILD, ARM64_STATIC_BUILD]).skip_without(&MICROMAMBA)
         }

@@ -35,6 +35,7 @@ pub(crate) mod release_check;
 mod runner;
 mod simulations;
 pub(crate) mod soak;
+mod static_binary;
 mod step;
 
 /// Runs `cargo xtask test [--remaining | --list | --only STEP...]`. Without options it runs the

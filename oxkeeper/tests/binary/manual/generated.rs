@@ -12,7 +12,6 @@ use oxkeeper_testkit::launcher::Ensemble;
 use oxkeeper_testkit::ports::free_port;
 use oxkeeper_testkit::{TIMEOUT, manual, wait_for};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const BLESS: &str = "OXKEEPER_BLESS=1 cargo test -p oxkeeper --test binary manual";
 
 const COMMANDS: &str = "\
@@ -82,8 +81,12 @@ fn the_shell_page_is_current() {
 
 /// Returns the help of a command, followed by that of its subcommands.
 fn help_sections(subcommand: &[&str]) -> String {
-    let output =
-        Command::new(BINARY).args(&subcommand[1..]).arg("--help").env_clear().output().unwrap();
+    let output = Command::new(crate::binary())
+        .args(&subcommand[1..])
+        .arg("--help")
+        .env_clear()
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{subcommand:?}: {output:?}");
     let help = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
     let lines: String = without_repetition(&help).lines().map(wrapped).collect();
@@ -227,7 +230,7 @@ fn scrape_a_leader() -> String {
     );
     let mut server = Ensemble::prepare(directory.path(), 1, &settings).unwrap().members.remove(0);
     fs::write(server.directory.join("rates"), "path /a reads=1\n").unwrap();
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(crate::binary());
     server.spawn(command.arg("zoo.cfg").current_dir(&server.directory).env_clear()).unwrap();
     let scrape = || {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, admin))?;

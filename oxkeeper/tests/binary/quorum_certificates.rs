@@ -1,0 +1,89 @@
+//! `status`, `preflight` and `reload` when open connections have outlived their certificates.
+
+use std::fs;
+use std::process::Command;
+
+use oxkeeper_testkit::wait_for;
+
+use crate::ensemble::Ensemble;
+
+/// Returns the exit code and all output of a command in a member's directory.
+fn run(ensemble: &Ensemble, id: usize, arguments: &str) -> (i32, String) {
+    let mut command = Command::new(crate::binary());
+    let output =
+        command.args(arguments.split(' ')).current_dir(ensemble.home(id)).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text)
+}
+
+/// Installs a file of the certificates in `directory`.
+fn install(ensemble: &Ensemble, id: usize, directory: &str, file: &str) {
+    let home = ensemble.home(id);
+    fs::copy(home.join("..").join(directory).join(file), home.join("new")).unwrap();
+    fs::rename(home.join("new"), home.join(file)).unwrap();
+}
+
+const KEY_STORE: &str = "member-127.0.0.1.pem";
+
+#[test]
+fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renewed() {
+    let mut ensemble = Ensemble::new();
+    let options = format!(
+        "sslQuorum=true\nssl.quorum.keyStore.location={KEY_STORE}\n\
+         ssl.quorum.trustStore.location=ca.pem"
+    );
+    for id in [1, 2, 3] {
+        ensemble.configure(id, 3, &options);
+    }
+    for directory in ["old", "new"] {
+        let arguments = format!("certs --member 127.0.0.1 --dir ../{directory}");
+        assert_eq!(run(&ensemble, 1, &arguments).0, 0);
+    }
+    for id in [1, 2, 3] {
+        install(&ensemble, id, "old", "ca.pem");
+        install(&ensemble, id, "old", KEY_STORE);
+        ensemble.spawn(id);
+    }
+
+    let status = format!("status --cluster {}", ensemble.address(1));
+    let await_status = |text: &str| {
+        wait_for(text, || Some(run(&ensemble, 1, &status).1).filter(|it| it.contains(text)))
+    };
+    await_status("1 more voter may fail (3 of 3 in sync)");
+    let leads = |id: &usize| ensemble.expect(*id, "srvr", "Mode: ").starts_with("leader");
+    let leader = (1..=3).find(leads).unwrap();
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let preflight = || run(&ensemble, leader, "preflight --members ./zoo.cfg");
+
+    // A new certificate that is rejected does not replace the one that works.
+    install(&ensemble, followers[0], "new", KEY_STORE);
+    ensemble.expect(followers[0], "hlth", "would reject certificate");
+    let (code, text) = preflight();
+    assert!(code == 0 && text.contains("this server can be stopped"), "{text}");
+    install(&ensemble, followers[0], "old", KEY_STORE);
+
+    for id in [1, 2, 3] {
+        install(&ensemble, id, "new", "ca.pem");
+    }
+    let report = await_status("only 0 could take part in an election");
+    let (code, text) = preflight();
+    assert_eq!(code, 1, "{text}");
+    for id in followers {
+        let obstacle = format!("server.{id} has an unusable quorum certificate (\"CN=127.0.0.1\"");
+        assert!(report.contains(&obstacle) && text.contains(&obstacle), "{report}{text}");
+    }
+
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        let (code, text) =
+            run(&ensemble, leader, &format!("reload --pid {}", ensemble.pid(leader)));
+        assert!(code == 1 && text.contains("the leadership transfer timed out"), "{text}");
+        assert!(!text.contains("Restart") && leads(&leader), "{text}");
+    }
+
+    for id in [1, 2, 3] {
+        install(&ensemble, id, "new", KEY_STORE);
+    }
+    await_status("1 more voter may fail (3 of 3 in sync)");
+    let (code, text) = preflight();
+    assert!(code == 0 && !text.contains("quorum certificate"), "{text}");
+}
