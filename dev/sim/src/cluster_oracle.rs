@@ -301,9 +301,12 @@ impl ClusterOracle {
         self.origin != Zxid::ZERO
     }
 
-    /// Returns the committed transactions that a member has, and the zxid before them.
-    pub(crate) fn history_of(&self, member: usize) -> (BTreeMap<Zxid, Bytes>, Zxid) {
-        let last = self.members[member].durable;
+    pub(crate) fn last_durable(&self, member: usize) -> Zxid {
+        self.members[member].durable
+    }
+
+    /// Returns the committed transactions up to `last`, and the zxid before them.
+    pub(crate) fn history_through(&self, last: Zxid) -> (BTreeMap<Zxid, Bytes>, Zxid) {
         (
             self.committed.range(..=last).map(|(zxid, payload)| (*zxid, payload.clone())).collect(),
             self.origin,

@@ -200,6 +200,8 @@ pub(crate) struct Member {
     pub ticked_base_ms: u64,
     /// Whether clients that were here before are still connected, with or without a leader.
     pub keeps_clients: bool,
+    /// Set when read-only mode begins, which a leader may end within the same step.
+    pub has_begun_read_only: bool,
     /// The number of snapshots finished since the process started.
     pub snapshots: usize,
     /// Trees that were freed before a load, and batches that were applied before UPTODATE.
@@ -339,6 +341,7 @@ impl Member {
             is_serving: false,
             ticked_base_ms: 0,
             keeps_clients: false,
+            has_begun_read_only: false,
             snapshots: 0,
             released_trees: 0,
             diff_batches: 0,
@@ -953,6 +956,7 @@ impl Effects for Member {
     fn serve(&mut self, service: Service) {
         let was_serving = std::mem::replace(&mut self.is_serving, service.is_full());
         self.keeps_clients = matches!(service, Service::Full { .. } | Service::Kept);
+        self.has_begun_read_only |= service == Service::ReadOnly;
         if !self.is_serving {
             mutants::end_role(&mut self.work, was_serving);
         }

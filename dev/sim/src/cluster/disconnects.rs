@@ -70,6 +70,7 @@ impl Cluster {
         let Host { member: Some(member), contact, role_id, .. } = &mut self.hosts[host] else {
             return;
         };
+        let has_begun_read_only = std::mem::take(&mut member.has_begun_read_only);
         let peer = member.peer();
         let options = &self.options;
 
@@ -125,7 +126,7 @@ impl Cluster {
                 "other features",
             ),
             (is_promoted, "its requests went through an observer master"),
-            (member.is_read_only(), "read-only mode"),
+            (has_begun_read_only || member.is_read_only(), "read-only mode"),
         ];
 
         for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {

@@ -23,7 +23,7 @@ enum InitialState {
 
 /// What is left of an earlier ensemble.
 struct PreviousEnsemble {
-    /// The files of a member at the backup, and the transactions committed by then.
+    /// The files of a member at the backup, and the committed transactions in them.
     backup: Vec<(String, Vec<u8>)>,
     committed: BTreeMap<Zxid, Bytes>,
     origin: Zxid,
@@ -54,7 +54,7 @@ impl PreviousEnsemble {
             cluster.step();
         }
         let backup = read_files(&cluster.hosts[0].disk);
-        let (committed, origin) = cluster.oracle.history_of(0);
+        let backup_end = cluster.oracle.last_durable(0);
 
         cluster.is_healing = false;
         for client in &mut cluster.clients {
@@ -65,6 +65,8 @@ impl PreviousEnsemble {
             cluster.stop_server(host, None);
         }
 
+        // The backup may end with a proposal that was committed only afterwards.
+        let (committed, origin) = cluster.oracle.history_through(backup_end);
         Self {
             backup,
             committed,
