@@ -89,8 +89,8 @@ impl Electorate {
 /// Describes why a voter's certificate keeps it out of elections, if it does.
 pub(crate) fn certificate_obstacle(id: i64, health: &Health) -> Option<String> {
     let certificate = health.quorum_certificate.as_ref().filter(|it| !it.is_usable)?;
-    let error = Escaped::new(&certificate.error, Notation::Rust);
-    Some(format!("server.{id} has an unusable quorum certificate ({error})"))
+    let reason = Escaped::new(&certificate.reason, Notation::Rust);
+    Some(format!("server.{id} has an unusable quorum certificate ({reason})"))
 }
 
 /// Returns the warning for those of these named voters that do not report whether their quorum
@@ -164,10 +164,10 @@ mod tests {
             ..Finding::default()
         };
         for is_usable in [None, Some(true), Some(false)] {
-            let error = "\"CN=zk1\": expired\n".to_owned();
+            let reason = "\"CN=zk1\": expired\n".to_owned();
             let health = Health {
                 quorum_certificate: is_usable
-                    .map(|is_usable| QuorumCertificate { is_usable, error }),
+                    .map(|is_usable| QuorumCertificate { is_usable, reason }),
                 findings: vec![critical.clone()],
                 ..Health::default()
             };

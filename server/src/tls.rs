@@ -98,6 +98,16 @@ pub fn quorum_context() -> Option<Arc<Context>> {
     active_contexts().into_iter().find(|context| context.side() == Side::Both)
 }
 
+/// Returns why the other members reject this one's certificate on new connections, if they do.
+pub(crate) fn quorum_certificate_error(config: &ServerConfig) -> Option<String> {
+    // With `portUnification` alone, this member connects without TLS.
+    config.ensemble.as_ref().filter(|ensemble| ensemble.options.tls.ssl_quorum)?;
+
+    let problems = quorum_context()?.problems();
+    let certificate = problems.iter().find_map(Problem::unusable_certificate)?;
+    Some(format!("{:?}: {}", certificate.subject, certificate.reason))
+}
+
 /// Returns a context's certificate lifetimes and file problems, for the health checks. `is_serving`
 /// says whether this server is currently serving as part of a quorum.
 pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateStatus {

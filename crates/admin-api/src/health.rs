@@ -46,7 +46,7 @@ pub struct QuorumCertificate {
     /// Also true without `sslQuorum`.
     pub is_usable: bool,
     /// The certificate's subject and its fault; empty if it is usable.
-    pub error: String,
+    pub reason: String,
 }
 
 /// A failed health check.

@@ -62,25 +62,32 @@ fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renew
     assert!(code == 0 && text.contains("this server can be stopped"), "{text}");
     install(&ensemble, followers[0], "old", KEY_STORE);
 
+    let expect_refused_reload = |reason: &str| {
+        if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+            let arguments = format!("reload --pid {}", ensemble.pid(leader));
+            let (code, text) = run(&ensemble, leader, &arguments);
+            assert!(code == 1 && text.contains(reason), "{text}");
+            assert!(!text.contains("Restart") && leads(&leader), "{text}");
+        }
+    };
+
     for id in [1, 2, 3] {
         install(&ensemble, id, "new", "ca.pem");
     }
-    let report = await_status("only 0 could take part in an election");
+    await_status("only 0 could take part in an election");
+    expect_refused_reload("its active quorum certificate is unusable");
+
+    install(&ensemble, leader, "new", KEY_STORE);
+    let report = await_status("only 1 could take part in an election");
     let (code, text) = preflight();
     assert_eq!(code, 1, "{text}");
     for id in followers {
         let obstacle = format!("server.{id} has an unusable quorum certificate (\"CN=127.0.0.1\"");
         assert!(report.contains(&obstacle) && text.contains(&obstacle), "{report}{text}");
     }
+    expect_refused_reload("the leadership transfer timed out");
 
-    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
-        let (code, text) =
-            run(&ensemble, leader, &format!("reload --pid {}", ensemble.pid(leader)));
-        assert!(code == 1 && text.contains("the leadership transfer timed out"), "{text}");
-        assert!(!text.contains("Restart") && leads(&leader), "{text}");
-    }
-
-    for id in [1, 2, 3] {
+    for id in followers {
         install(&ensemble, id, "new", KEY_STORE);
     }
     await_status("1 more voter may fail (3 of 3 in sync)");

@@ -147,7 +147,7 @@ impl Health {
             is_writable: Some(self.is_writable),
             quorum_certificate: Some(api::QuorumCertificate {
                 is_usable: self.quorum_certificate_error.is_none(),
-                error: self.quorum_certificate_error.clone().unwrap_or_default(),
+                reason: self.quorum_certificate_error.clone().unwrap_or_default(),
             }),
             since_ms: self.since_ms,
             now_ms: self.now_ms,

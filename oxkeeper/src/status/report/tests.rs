@@ -185,7 +185,7 @@ fn rejected_and_unchecked_certificates_are_named() {
             };
             health.ports = vec![port];
             health.quorum_certificate =
-                Some(api::QuorumCertificate { is_usable, error: "expired".into() });
+                Some(api::QuorumCertificate { is_usable, reason: "expired".into() });
         })
     };
 

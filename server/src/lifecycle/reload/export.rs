@@ -264,6 +264,14 @@ impl RunningServer {
             return Ok(());
         }
 
+        // The followers' probes would not notice this, and the successor may need this server.
+        if let Some(error) = crate::tls::quorum_certificate_error(&dispatcher.services.config) {
+            return Err(Refusal::Transfer(format!(
+                "this leader could not join its successor, because its active quorum certificate \
+                 is unusable ({error}). Renew it in place"
+            )));
+        }
+
         info!("Reload: transferring leadership");
         // A follower that has just joined can take over only when it has caught up.
         let request = || leadership_transfer::request(dispatcher, RequestedRole::Follow);
@@ -397,8 +405,14 @@ impl Exec<'_> {
                 return Err(refusal.after(timed_out_transfer));
             }
 
+            // This server has given up the leadership, and found no new leader.
+            let is_transfer = matches!(refusal, Refusal::Transfer(_));
+            if is_transfer && !self.server.dispatcher.services.status.get().is_serving() {
+                return Err(refusal);
+            }
+
             info!("Reload: retrying because {refusal}");
-            if matches!(refusal, Refusal::Transfer(_)) {
+            if is_transfer {
                 timed_out_transfer = Some(refusal);
             }
             sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
