@@ -154,6 +154,13 @@ fn standalone_server_is_green_while_it_serves() {
 }
 
 #[test]
-fn zookeeper_member_is_not_shown_as_faulty() {
-    check(&[("up", ZK1, "1")], &[("Members", 0, &[(ZK1, 4.0, "gray")])]);
+fn standalone_zookeeper_is_not_shown_as_faulty() {
+    check(
+        &[("up", ZK1, "1")],
+        &[
+            ("Members", 0, &[(ZK1, 4.0, "gray")]),
+            ("Leader uptime", 0, &[("", -1.0, "green")]),
+            ("Followers missing", 0, &[("", -1.0, "green")]),
+        ],
+    );
 }
