@@ -564,70 +564,13 @@ fn certificates_are_reloaded_unless_invalid() {
     assert!(subject().contains("node"));
 }
 
-#[test]
-fn startup_errors_state_the_cause_without_secrets() {
-    let files = TemporaryDirectory::new();
-    let jaas = files.path.join("server.jaas");
-    let location = jaas.display().to_string();
-    let auth_options = ("java.security.auth.login.config", location.as_str());
-    let no_realms = ("java.security.krb5.conf", "/nonexistent/krb5.conf");
-    let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
-                    keyTab=\"/nonexistent/a.keytab\" \
-                    principal=\"zookeeper/localhost@TEST.LOCAL\"; };";
-    let key = key_store_path("keytool17.p12");
-    let tls = [("secureClientPort", "0"), ("ssl.clientAuth", "none")];
+/// Lines of zoo.cfg, system properties, the JAAS file, and a part of the expected error.
+type StartupError<'a> = ([(&'a str, &'a str); 3], &'a [(&'a str, &'a str)], &'a str, &'a str);
+
+fn assert_startup_errors(jaas: &std::path::Path, cases: &[StartupError<'_>]) {
     let mut failures = Vec::new();
-    for (lines, properties, text, expected) in [
-        (
-            [tls[0], tls[1], ("ssl.keyStore.location", "/nonexistent/a.jks")],
-            &[][..],
-            "",
-            "no such file",
-        ),
-        (
-            [
-                tls[0],
-                ("ssl.keyStore.location", key.as_str()),
-                ("ssl.keyStore.password", "swordfish"),
-            ],
-            &[],
-            "",
-            "password",
-        ),
-        (
-            [tls[0], tls[1], ("ssl.context.supplier.class", "my.Supplier")],
-            &[],
-            "",
-            "Java classes cannot be loaded",
-        ),
-        ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "CRLs are not fetched"),
-        (
-            [("sasl.serverconfig", "Other"), ("tickTime", "500"), ("maxCnxns", "0")],
-            &[auth_options],
-            JAAS,
-            "'Other' was found in",
-        ),
-        (
-            [("tickTime", "500"); 3],
-            &[auth_options],
-            "Server { a required x='swordfish'; };",
-            "'Server' was found in",
-        ),
-        (
-            [("tickTime", "500"); 3],
-            &[auth_options],
-            "Server { my.Module required; };",
-            "my.Module is not supported",
-        ),
-        ([("tickTime", "500"); 3], &[auth_options], kerberos, "/nonexistent/a.keytab"),
-        (
-            [("tickTime", "500"); 3],
-            &[auth_options, no_realms],
-            kerberos,
-            "/nonexistent/krb5.conf: there is no such file",
-        ),
-    ] {
-        fs::write(&jaas, text).expect("a JAAS file");
+    for (lines, properties, text, expected) in cases {
+        fs::write(jaas, text).expect("a JAAS file");
         let options = lines
             .iter()
             .fold(Options::test_defaults(), |options, (key, value)| options.line(key, value));
@@ -643,4 +586,84 @@ fn startup_errors_state_the_cause_without_secrets() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn startup_errors_state_the_cause_without_secrets() {
+    let files = TemporaryDirectory::new();
+    let jaas = files.path.join("server.jaas");
+    let location = jaas.display().to_string();
+    let auth_options = ("java.security.auth.login.config", location.as_str());
+    let key = key_store_path("keytool17.p12");
+    let tls = [("secureClientPort", "0"), ("ssl.clientAuth", "none")];
+    assert_startup_errors(
+        &jaas,
+        &[
+            (
+                [tls[0], tls[1], ("ssl.keyStore.location", "/nonexistent/a.jks")],
+                &[][..],
+                "",
+                "no such file",
+            ),
+            (
+                [
+                    tls[0],
+                    ("ssl.keyStore.location", key.as_str()),
+                    ("ssl.keyStore.password", "swordfish"),
+                ],
+                &[],
+                "",
+                "password",
+            ),
+            (
+                [tls[0], tls[1], ("ssl.context.supplier.class", "my.Supplier")],
+                &[],
+                "",
+                "Java classes cannot be loaded",
+            ),
+            ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "CRLs are not fetched"),
+            (
+                [("sasl.serverconfig", "Other"), ("tickTime", "500"), ("maxCnxns", "0")],
+                &[auth_options],
+                JAAS,
+                "'Other' was found in",
+            ),
+            (
+                [("tickTime", "500"); 3],
+                &[auth_options],
+                "Server { a required x='swordfish'; };",
+                "'Server' was found in",
+            ),
+            (
+                [("tickTime", "500"); 3],
+                &[auth_options],
+                "Server { my.Module required; };",
+                "my.Module is not supported",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn kerberos_startup_errors_state_the_cause() {
+    let files = TemporaryDirectory::new();
+    let jaas = files.path.join("server.jaas");
+    let location = jaas.display().to_string();
+    let auth_options = ("java.security.auth.login.config", location.as_str());
+    let no_realms = ("java.security.krb5.conf", "/nonexistent/krb5.conf");
+    let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
+                    keyTab=\"/nonexistent/a.keytab\" \
+                    principal=\"zookeeper/localhost@TEST.LOCAL\"; };";
+    assert_startup_errors(
+        &jaas,
+        &[
+            ([("tickTime", "500"); 3], &[auth_options], kerberos, "/nonexistent/a.keytab"),
+            (
+                [("tickTime", "500"); 3],
+                &[auth_options, no_realms],
+                kerberos,
+                "/nonexistent/krb5.conf: there is no such file",
+            ),
+        ],
+    );
 }

@@ -533,17 +533,14 @@ mod tests {
 
     #[test]
     fn a_corrupt_snapshot_is_named_wherever_it_is_corrupt() {
-        let disk: DiskRef = Arc::new(SimDisk::new());
-        let store = open(&disk).store;
-        let path = std::path::Path::new("/data/version-2/snapshot.0");
-        let content = disk.read(path).unwrap();
-        let file = disk.open(path, oxkeeper_store::disk::OpenMode::ReadWrite).unwrap();
+        for offset in [0, 20, 100] {
+            let sim = SimDisk::new();
+            let disk: DiskRef = Arc::new(sim.clone());
+            let ledger = with_one_transaction(&disk);
+            sim.corrupt_byte("/data/version-2/snapshot.0".as_ref(), offset, |it| it ^ 4);
 
-        for at in [0, 20, content.len() - 6] {
-            file.write_all_at(&[!content[at]], at as u64).unwrap();
-            let error = load_tree(&store, TreeOptions::default()).err().expect("it is corrupt");
-            assert!(error.reason.contains("/data/version-2/snapshot.0: "), "{at}: {error}");
-            file.write_all_at(&[content[at]], at as u64).unwrap();
+            let error = load_tree(&ledger.store(), TreeOptions::default()).err().unwrap();
+            assert!(error.reason.contains("/data/version-2/snapshot.0: "), "{offset}: {error}");
         }
     }
 

@@ -132,7 +132,7 @@ fn a_step_fails_at_its_time_limit() {
 #[test]
 fn invalid_arguments_corrupt_results_and_a_second_invocation_are_rejected() {
     let plan = plan(&workspace());
-    for arguments in ["--part", "--part 0", "--part 7", "--part x", "--only", "--only x", "1"] {
+    for arguments in ["--part", "--part 0", "--part 8", "--part x", "--only", "--only x", "1"] {
         assert!(select(&plan, arguments).is_err(), "{arguments}");
     }
     let directory = tempfile::tempdir().unwrap();
@@ -145,7 +145,7 @@ fn invalid_arguments_corrupt_results_and_a_second_invocation_are_rejected() {
 #[test]
 fn the_plan_has_each_step_once_after_its_builds_and_within_the_limits() {
     let mut names = HashSet::new();
-    let mut totals = [0; 6];
+    let mut totals = [0; 7];
     for PlannedStep { part, minutes, step } in plan(&workspace()) {
         assert!(step.after.iter().all(|build| names.contains(*build)), "{}", step.name);
         assert!(minutes < MAX_STEP_MINUTES, "{}", step.name);
