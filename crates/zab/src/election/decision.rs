@@ -82,7 +82,7 @@ impl Election {
     pub(crate) fn record_changed_votes(&mut self) {
         let decided = self.vote().rank();
         if self.offers.iter().any(|(sid, (epoch, zxid))| (*epoch, *zxid, *sid) > decided) {
-            self.final_wait.record_split();
+            self.final_wait.record_split(self.round);
         }
     }
 

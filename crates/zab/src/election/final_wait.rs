@@ -3,23 +3,51 @@
 //! A distant voter's better vote can arrive just as this wait ends: in time for the winner, but too
 //! late for its followers. That round fails (`failed-leader-abandoned-early`), and with the same
 //! distances so would every later one. A longer wait includes the vote.
+//!
+//! A server that waits longer than the others can make a round fail too, because they give up on a
+//! leader that is still LOOKING. So the extension is short, and applies to one round only.
 
-/// The limit on doublings, which makes 1.6 s of the default.
-const MAX_DOUBLINGS: u32 = 3;
+/// What is added to the configured wait.
+const EXTENSION_MS: u64 = 200;
 
 #[derive(Debug, Default)]
 pub(super) struct FinalWait {
-    /// The decisions that a better vote has overturned, since this server last had an established leader.
-    splits: u32,
+    /// Whether a better vote has overturned a decision since the last extension.
+    has_split: bool,
+    /// The round in which the wait is extended.
+    extended_round: Option<i64>,
 }
 
 impl FinalWait {
-    pub(super) fn record_split(&mut self) {
-        self.splits = self.splits.saturating_add(1);
+    /// Extends the next round after every second split. A single one is common after a failure.
+    pub(super) fn record_split(&mut self, round: i64) {
+        if self.has_split {
+            self.extended_round = Some(round.wrapping_add(1));
+        }
+        self.has_split = !self.has_split;
     }
 
-    /// Returns the wait. A single split is common after a failure, and does not lengthen it.
-    pub(super) fn duration_ms(&self, configured_ms: u64) -> u64 {
-        configured_ms.saturating_mul(1 << self.splits.saturating_sub(1).min(MAX_DOUBLINGS))
+    pub(super) fn extension_ms(&self, round: i64) -> u64 {
+        if self.extended_round == Some(round) { EXTENSION_MS } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_round_after_every_second_split_is_extended() {
+        let mut wait = FinalWait::default();
+        let mut extensions = Vec::new();
+
+        for round in 1..=8 {
+            extensions.push(wait.extension_ms(round));
+            if round <= 5 {
+                wait.record_split(round);
+            }
+        }
+
+        assert_eq!(extensions, [0, 0, 200, 0, 200, 0, 0, 0]);
     }
 }
