@@ -4,7 +4,7 @@
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, EnsembleConfig, Failure, ServerConfig};
 use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
 use oxkeeper_tls::Problem;
 pub use oxkeeper_tls::{
@@ -99,13 +99,21 @@ pub fn quorum_context() -> Option<Arc<Context>> {
 }
 
 /// Returns why the other members reject this one's certificate on new connections, if they do.
-pub(crate) fn quorum_certificate_error(config: &ServerConfig) -> Option<String> {
+pub(crate) fn quorum_certificate_error(ensemble: &EnsembleConfig) -> Option<String> {
     // With `portUnification` alone, this member connects without TLS.
-    config.ensemble.as_ref().filter(|ensemble| ensemble.options.tls.ssl_quorum)?;
+    if !ensemble.options.tls.ssl_quorum {
+        return None;
+    }
 
     let problems = quorum_context()?.problems();
     let certificate = problems.iter().find_map(Problem::unusable_certificate)?;
     Some(format!("{:?}: {}", certificate.subject, certificate.reason))
+}
+
+/// Returns why a new leader would reject this member's certificate, if it asks for one.
+pub(crate) fn learner_certificate_error(ensemble: &EnsembleConfig) -> Option<String> {
+    let is_requested = quorum_context()?.options().client_auth() != ClientAuth::None;
+    quorum_certificate_error(ensemble).filter(|_| is_requested)
 }
 
 /// Returns a context's certificate lifetimes and file problems, for the health checks. `is_serving`

@@ -1,4 +1,4 @@
-//! Up to three servers as real processes, for the tests of membership changes.
+//! Up to five servers as real processes, for the tests of membership changes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +20,7 @@ pub(crate) struct Ensemble {
 
 impl Ensemble {
     pub(crate) fn new() -> Self {
-        let ports = MemberPorts::reserve(3).unwrap();
+        let ports = MemberPorts::reserve(5).unwrap();
         Self { directory: tempfile::tempdir().unwrap(), ports, running: BTreeMap::new() }
     }
 

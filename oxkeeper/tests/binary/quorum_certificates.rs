@@ -25,33 +25,52 @@ fn install(ensemble: &Ensemble, id: usize, directory: &str, file: &str) {
 
 const KEY_STORE: &str = "member-127.0.0.1.pem";
 
-#[test]
-fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renewed() {
+/// Starts voters with the certificates in `old`. Those in `new` have another CA.
+fn start(voters: usize) -> Ensemble {
     let mut ensemble = Ensemble::new();
     let options = format!(
         "sslQuorum=true\nssl.quorum.keyStore.location={KEY_STORE}\n\
          ssl.quorum.trustStore.location=ca.pem"
     );
-    for id in [1, 2, 3] {
-        ensemble.configure(id, 3, &options);
+    for id in 1..=voters {
+        ensemble.configure(id, voters, &options);
     }
     for directory in ["old", "new"] {
         let arguments = format!("certs --member 127.0.0.1 --dir ../{directory}");
         assert_eq!(run(&ensemble, 1, &arguments).0, 0);
     }
-    for id in [1, 2, 3] {
+    for id in 1..=voters {
         install(&ensemble, id, "old", "ca.pem");
         install(&ensemble, id, "old", KEY_STORE);
         ensemble.spawn(id);
     }
 
+    await_status(&ensemble, &format!("may fail ({voters} of {voters} in sync)"));
+    ensemble
+}
+
+fn await_status(ensemble: &Ensemble, text: &str) -> String {
     let status = format!("status --cluster {}", ensemble.address(1));
-    let await_status = |text: &str| {
-        wait_for(text, || Some(run(&ensemble, 1, &status).1).filter(|it| it.contains(text)))
-    };
-    await_status("1 more voter may fail (3 of 3 in sync)");
-    let leads = |id: &usize| ensemble.expect(*id, "srvr", "Mode: ").starts_with("leader");
-    let leader = (1..=3).find(leads).unwrap();
+    wait_for(text, || Some(run(ensemble, 1, &status).1).filter(|it| it.contains(text)))
+}
+
+fn is_leader(ensemble: &Ensemble, id: usize) -> bool {
+    ensemble.expect(id, "srvr", "Mode: ").starts_with("leader")
+}
+
+fn expect_refused_reload(ensemble: &Ensemble, leader: usize, reason: &str) {
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        let arguments = format!("reload --pid {}", ensemble.pid(leader));
+        let (code, text) = run(ensemble, leader, &arguments);
+        assert!(code == 1 && text.contains(reason), "{text}");
+        assert!(!text.contains("Restart") && is_leader(ensemble, leader), "{text}");
+    }
+}
+
+#[test]
+fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renewed() {
+    let ensemble = start(3);
+    let leader = (1..=3).find(|id| is_leader(&ensemble, *id)).unwrap();
     let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
     let preflight = || run(&ensemble, leader, "preflight --members ./zoo.cfg");
 
@@ -62,35 +81,43 @@ fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renew
     assert!(code == 0 && text.contains("this server can be stopped"), "{text}");
     install(&ensemble, followers[0], "old", KEY_STORE);
 
-    let expect_refused_reload = |reason: &str| {
-        if cfg!(all(target_os = "linux", not(feature = "portable"))) {
-            let arguments = format!("reload --pid {}", ensemble.pid(leader));
-            let (code, text) = run(&ensemble, leader, &arguments);
-            assert!(code == 1 && text.contains(reason), "{text}");
-            assert!(!text.contains("Restart") && leads(&leader), "{text}");
-        }
-    };
-
     for id in [1, 2, 3] {
         install(&ensemble, id, "new", "ca.pem");
     }
-    await_status("only 0 could take part in an election");
-    expect_refused_reload("its active quorum certificate is unusable");
+    await_status(&ensemble, "only 0 could take part in an election");
+    expect_refused_reload(&ensemble, leader, "its active quorum certificate is unusable");
 
     install(&ensemble, leader, "new", KEY_STORE);
-    let report = await_status("only 1 could take part in an election");
+    let report = await_status(&ensemble, "only 1 could take part in an election");
     let (code, text) = preflight();
     assert_eq!(code, 1, "{text}");
     for id in followers {
         let obstacle = format!("server.{id} has an unusable quorum certificate (\"CN=127.0.0.1\"");
         assert!(report.contains(&obstacle) && text.contains(&obstacle), "{report}{text}");
     }
-    expect_refused_reload("the leadership transfer timed out");
+    expect_refused_reload(&ensemble, leader, "the leadership transfer timed out");
 
     for id in followers {
         install(&ensemble, id, "new", KEY_STORE);
     }
-    await_status("1 more voter may fail (3 of 3 in sync)");
+    await_status(&ensemble, "1 more voter may fail (3 of 3 in sync)");
     let (code, text) = preflight();
     assert!(code == 0 && !text.contains("quorum certificate"), "{text}");
+}
+
+#[test]
+fn a_leader_does_not_transfer_to_a_follower_that_would_reject_most_voters() {
+    let ensemble = start(5);
+    let leader = (1..=5).find(|id| is_leader(&ensemble, *id)).unwrap();
+
+    for id in 1..=5 {
+        install(&ensemble, id, "new", "ca.pem");
+    }
+    await_status(&ensemble, "only 0 could take part in an election");
+    for id in [leader, leader % 5 + 1] {
+        install(&ensemble, id, "new", KEY_STORE);
+    }
+    await_status(&ensemble, "only 2 could take part in an election");
+
+    expect_refused_reload(&ensemble, leader, "the leadership transfer timed out");
 }

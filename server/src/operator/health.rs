@@ -109,7 +109,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     Health {
         ports: super::ports::list(services),
         wanted_voters,
-        quorum_certificate_error: tls::quorum_certificate_error(config),
+        quorum_certificate_error: config.ensemble.as_ref().and_then(tls::quorum_certificate_error),
         ..health
     }
 }

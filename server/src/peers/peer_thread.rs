@@ -300,7 +300,14 @@ impl Peers {
             PeerStep::Notify { to, message } => {
                 self.election.update(|links, registry| links.send(registry, to, message, now_ms))
             }
-            PeerStep::Dial { link, leader, port } => {
+            // With TLS 1.3, a client finishes its handshake before its certificate is verified, so
+            // the probe would succeed.
+            PeerStep::Dial { link, is_probe: true, .. }
+                if crate::tls::learner_certificate_error(&self.ensemble).is_some() =>
+            {
+                self.inputs.push(Input::LinkDown { link })
+            }
+            PeerStep::Dial { link, leader, port, .. } => {
                 let addresses = self.ensemble.learner_addresses(leader, port);
                 self.dialer.dial(registry, link, addresses, now_ms);
             }

@@ -87,7 +87,8 @@ pub(super) const MIN_REDIAL_MS: u64 = 250;
 pub(super) const MAX_REDIAL_MS: u64 = 5000;
 
 /// The pause before a disconnected voter is dialled although there is nothing to send. It doubles
-/// each time that the voter accepts the connection, but fails the handshake or does not connect back.
+/// each time that the voter accepts the connection, but fails the handshake or does not connect
+/// back.
 pub(super) const IDLE_DIAL_MS: u64 = 5000;
 
 /// The longest such pause. ZooKeeper logs a stack trace whenever it cannot connect back.

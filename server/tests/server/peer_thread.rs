@@ -126,7 +126,8 @@ impl Server {
     }
 
     fn dial_leader(&self) {
-        self.step(PeerStep::Dial { link: LEADER_LINK, leader: Sid(2), port: LearnerPort::Quorum });
+        let port = LearnerPort::Quorum;
+        self.step(PeerStep::Dial { link: LEADER_LINK, leader: Sid(2), port, is_probe: false });
     }
 
     /// Opens the quorum port and connects to it.

@@ -97,6 +97,9 @@ pub enum PeerStep {
         leader: Sid,
         /// Which of that server's ports to connect to.
         port: LearnerPort,
+        /// Whether the link only tests that this server could follow that one. Nothing is received
+        /// on it, so [`crate::Input::LinkUp`] must mean that this server would be accepted.
+        is_probe: bool,
     },
     /// Begin or stop to accept learners.
     Listen {

@@ -77,7 +77,8 @@ impl Prober {
         if shared.quorum.is_voter(candidate) && !self.dials.values().any(|sid| *sid == candidate) {
             let link = shared.new_link();
             self.dials.insert(link, candidate);
-            step(shared, PeerStep::Dial { link, leader: candidate, port: LearnerPort::Quorum });
+            let port = LearnerPort::Quorum;
+            step(shared, PeerStep::Dial { link, leader: candidate, port, is_probe: true });
         }
     }
 

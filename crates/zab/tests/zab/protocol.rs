@@ -92,7 +92,7 @@ impl Server {
                     self.step = step;
                     "barrier".to_owned()
                 }
-                Output::Peer(PeerStep::Dial { link, leader, port }) => {
+                Output::Peer(PeerStep::Dial { link, leader, port, .. }) => {
                     self.dialled = link;
                     let master_suffix =
                         if port == LearnerPort::Observers { " as an observer" } else { "" };

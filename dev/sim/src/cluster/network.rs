@@ -269,7 +269,7 @@ impl Cluster {
                 listening_ports.retain(|other| *other != port);
                 listening_ports.extend(on.then_some(port));
             }
-            PeerStep::Dial { link, leader, port } => self.dial(host, link, leader, port),
+            PeerStep::Dial { link, leader, port, .. } => self.dial(host, link, leader, port),
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
             PeerStep::Synchronise { link, job } => self.begin_catch_up(host, link, job),
             PeerStep::Close { link } => self.close_link(host, link),

@@ -265,10 +265,12 @@ impl RunningServer {
         }
 
         // The followers' probes would not notice this, and the successor may need this server.
-        if let Some(error) = crate::tls::quorum_certificate_error(&dispatcher.services.config) {
+        let ensemble = dispatcher.services.config.ensemble.as_ref();
+        if let Some(error) = ensemble.and_then(crate::tls::learner_certificate_error) {
             return Err(Refusal::Transfer(format!(
                 "this leader could not join its successor, because its active quorum certificate \
-                 is unusable ({error}). Renew it in place"
+                 is unusable ({error}). Replace the key store at its current path, or restart if \
+                 `oxkeeper preflight` allows it"
             )));
         }
 
@@ -405,17 +407,17 @@ impl Exec<'_> {
                 return Err(refusal.after(timed_out_transfer));
             }
 
-            // This server has given up the leadership, and found no new leader.
-            let is_transfer = matches!(refusal, Refusal::Transfer(_));
-            if is_transfer && !self.server.dispatcher.services.status.get().is_serving() {
-                return Err(refusal);
-            }
-
             info!("Reload: retrying because {refusal}");
-            if is_transfer {
+            if matches!(refusal, Refusal::Transfer(_)) {
                 timed_out_transfer = Some(refusal);
             }
             sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
+
+            // This server has given up the leadership, and found no new leader.
+            let is_serving = self.server.dispatcher.services.status.get().is_serving();
+            if let Some(refusal) = timed_out_transfer.take_if(|_| !is_serving) {
+                return Err(refusal);
+            }
         }
         self.try_reload(baseline, signal_requests).map_err(|last| last.after(timed_out_transfer))
     }

@@ -69,8 +69,8 @@ enum Refusal {
     Restart(String),
     /// The server or the ensemble is busy; a retry may succeed.
     Busy(String),
-    /// The leadership transfer has timed out, or cannot succeed. The other members may be unable to elect a leader,
-    /// so a restart could lose the quorum.
+    /// The leadership transfer has timed out, or cannot succeed. The other members may be unable to
+    /// elect a leader, so a restart could lose the quorum.
     Transfer(String),
     /// The server is shutting down.
     Stopped,

@@ -71,6 +71,7 @@ impl Following {
             link,
             leader: self.upstream.sid,
             port: self.upstream.port,
+            is_probe: false,
         }));
     }
 
