@@ -423,8 +423,8 @@ impl ClusterOracle {
         }
     }
 
-    pub(crate) fn note_observer_master(&mut self, member: usize) {
-        self.members[member].is_joining_observer_master = true;
+    pub(crate) fn note_connection(&mut self, member: usize, is_to_observer_master: bool) {
+        self.members[member].is_joining_observer_master = is_to_observer_master;
     }
 
     fn appended(&mut self, member: usize, zxid: Zxid, payload: Bytes) {

@@ -11,8 +11,10 @@ const AVOIDANCE_MS: u64 = 60_000;
 pub(super) struct KnownDelays {
     /// The members that had no leader before the fault.
     leaderless: Vec<usize>,
-    /// Whether a server with an open quorum port has won an election.
-    has_reachable_winner: bool,
+    /// The servers that were elected, and did not serve yet, at the last observation.
+    elected: Vec<usize>,
+    /// Whether a server with an open quorum port has won an election, but never served.
+    has_split: bool,
     /// The time that each delay may add.
     extra_ms: BTreeMap<Counter, u64>,
 }
@@ -21,19 +23,24 @@ impl KnownDelays {
     pub(super) fn new(cluster: &Cluster) -> Self {
         let hosts = 0..cluster.hosts.len();
         let leaderless = hosts.filter(|host| !cluster.hosts[*host].is_serving()).collect();
-        Self { leaderless, has_reachable_winner: false, extra_ms: BTreeMap::new() }
+        Self { leaderless, elected: Vec::new(), has_split: false, extra_ms: BTreeMap::new() }
     }
 
     /// Looks for delays. `is_overdue` says that the usual bound has passed.
     pub(super) fn observe(&mut self, cluster: &Cluster, is_overdue: bool) {
         // A split vote has used up the time for which a blocked leader is avoided. It wins again,
         // and the voters wait for it with a doubled connect timeout.
-        for host in cluster.hosts.iter().filter(|host| host.is_elected()) {
-            self.has_reachable_winner |= !host.is_port_blocked;
-            if host.is_port_blocked && self.has_reachable_winner {
-                self.extra_ms.insert(Counter::ReelectedAfterSplit, 3 * CONNECT_TIMEOUT_MS);
-            }
+        let hosts = &cluster.hosts;
+        let has_failed = |host: &Host| !host.is_elected() && !host.is_serving();
+        self.has_split |=
+            self.elected.iter().any(|it| !hosts[*it].is_port_blocked && has_failed(&hosts[*it]));
+
+        let elected: Vec<usize> = (0..hosts.len()).filter(|it| hosts[*it].is_elected()).collect();
+        let wins_again = |it: &usize| hosts[*it].is_port_blocked && !self.elected.contains(it);
+        if self.has_split && elected.iter().any(wins_again) {
+            self.extra_ms.insert(Counter::ReelectedAfterSplit, 3 * CONNECT_TIMEOUT_MS);
         }
+        self.elected = elected;
 
         // The experiments of the quiet phase have one fault each, which causes none of the others.
         if cluster.is_healing {

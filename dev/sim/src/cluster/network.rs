@@ -317,9 +317,7 @@ impl Cluster {
             return self.deliver_inputs(host, vec![Input::LinkDown { link }]);
         }
 
-        if port == LearnerPort::Observers {
-            self.oracle.note_observer_master(host);
-        }
+        self.oracle.note_connection(host, port == LearnerPort::Observers);
 
         let id = self.next_link;
         self.next_link += 1;
