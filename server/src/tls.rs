@@ -6,11 +6,11 @@ use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, EnsembleConfig, Failure, ServerConfig};
 use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
-use oxkeeper_tls::Problem;
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
     PortMode, Reload, Session, SessionError, Side, first_bytes,
 };
+use oxkeeper_tls::{Problem, RejectedCertificate};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
@@ -100,20 +100,21 @@ pub fn quorum_context() -> Option<Arc<Context>> {
 
 /// Returns why the other members reject this one's certificate on new connections, if they do.
 pub(crate) fn quorum_certificate_error(ensemble: &EnsembleConfig) -> Option<String> {
+    let certificate = unusable_certificate(ensemble)?;
+    Some(format!("{:?}: {}", certificate.subject, certificate.reason))
+}
+
+/// Returns whether a new leader would reject this member's certificate.
+pub(crate) fn is_rejected_as_learner(ensemble: &EnsembleConfig) -> bool {
+    unusable_certificate(ensemble).is_some_and(|certificate| certificate.prevents_following)
+}
+
+fn unusable_certificate(ensemble: &EnsembleConfig) -> Option<RejectedCertificate> {
     // With `portUnification` alone, this member connects without TLS.
     if !ensemble.options.tls.ssl_quorum {
         return None;
     }
-
-    let problems = quorum_context()?.problems();
-    let certificate = problems.iter().find_map(Problem::unusable_certificate)?;
-    Some(format!("{:?}: {}", certificate.subject, certificate.reason))
-}
-
-/// Returns why a new leader would reject this member's certificate, if it asks for one.
-pub(crate) fn learner_certificate_error(ensemble: &EnsembleConfig) -> Option<String> {
-    let is_requested = quorum_context()?.options().client_auth() != ClientAuth::None;
-    quorum_certificate_error(ensemble).filter(|_| is_requested)
+    quorum_context()?.problems().iter().find_map(Problem::unusable_certificate).cloned()
 }
 
 /// Returns a context's certificate lifetimes and file problems, for the health checks. `is_serving`

@@ -44,6 +44,8 @@ pub struct RejectedCertificate {
     pub subject: String,
     /// The error that a peer would log.
     pub reason: String,
+    /// Whether a leader would reject it too. Otherwise it fails only as a server's certificate.
+    pub prevents_following: bool,
 }
 
 impl Problem {

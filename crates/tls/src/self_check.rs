@@ -39,12 +39,18 @@ pub(crate) struct SelfCheck<'a> {
 pub(crate) struct Rejection {
     subject: String,
     error: SessionError,
+    prevents_following: bool,
 }
 
 impl SelfCheck<'_> {
     /// Verifies the path, revocation status and key usage of each chain that peers verify.
     pub(crate) fn verify(&self, chains: &Chains) -> Result<(), Rejection> {
-        self.verified_roles().filter_map(|role| self.verify_role(chains, role)).collect()
+        let mut rejections =
+            self.verified_roles().filter_map(|role| self.verify_role(chains, role)?.err());
+        let Some(mut first) = rejections.next() else { return Ok(()) };
+
+        first.prevents_following |= rejections.any(|other| other.prevents_following);
+        Err(first)
     }
 
     /// Whether the chain of at least one role passes.
@@ -60,8 +66,7 @@ impl SelfCheck<'_> {
             issuers.iter().map(|issuer| issuer.der().into()).collect();
 
         let result = validator.check(&leaf.der().into(), &issuers, self.now, role.purpose());
-        let reject =
-            |error| Rejection { subject: leaf.subject(), error: SessionError::Protocol(error) };
+        let reject = |error| Rejection::new(leaf, role, SessionError::Protocol(error));
         Some(result.map(drop).map_err(reject))
     }
 
@@ -100,7 +105,7 @@ impl SelfCheck<'_> {
             if own_hosts.is_empty() && role == Role::Server && new.is_for_other_hosts(active) {
                 let wanted = vec!["a host of the active certificate".to_owned()];
                 let error = SessionError::OtherHost { subject: new.subject(), wanted };
-                return Err(Rejection { subject: new.subject(), error });
+                return Err(Rejection::new(new, role, error));
             }
 
             let is_lost =
@@ -108,7 +113,7 @@ impl SelfCheck<'_> {
             if let Some(names) = own_hosts.iter().find(is_lost) {
                 let error =
                     SessionError::OtherHost { subject: new.subject(), wanted: names.clone() };
-                return Err(Rejection { subject: new.subject(), error });
+                return Err(Rejection::new(new, role, error));
             }
         }
         Ok(())
@@ -126,12 +131,17 @@ impl SelfCheck<'_> {
 }
 
 impl Rejection {
+    fn new(leaf: &Certificate, role: Role, error: SessionError) -> Self {
+        Self { subject: leaf.subject(), error, prevents_following: role == Role::Client }
+    }
+
     pub(crate) fn describe(self, key_store: &StoreFile) -> RejectedCertificate {
         RejectedCertificate {
             option: key_store.option.clone(),
             file: key_store.path.clone(),
             subject: self.subject,
             reason: self.error.to_string(),
+            prevents_following: self.prevents_following,
         }
     }
 

@@ -26,11 +26,11 @@ fn install(ensemble: &Ensemble, id: usize, directory: &str, file: &str) {
 const KEY_STORE: &str = "member-127.0.0.1.pem";
 
 /// Starts voters with the certificates in `old`. Those in `new` have another CA.
-fn start(voters: usize) -> Ensemble {
+fn start(voters: usize, client_auth: &str) -> Ensemble {
     let mut ensemble = Ensemble::new();
     let options = format!(
         "sslQuorum=true\nssl.quorum.keyStore.location={KEY_STORE}\n\
-         ssl.quorum.trustStore.location=ca.pem"
+         ssl.quorum.trustStore.location=ca.pem\nssl.quorum.clientAuth={client_auth}"
     );
     for id in 1..=voters {
         ensemble.configure(id, voters, &options);
@@ -69,7 +69,7 @@ fn expect_refused_reload(ensemble: &Ensemble, leader: usize, reason: &str) {
 
 #[test]
 fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renewed() {
-    let ensemble = start(3);
+    let ensemble = start(3, "need");
     let leader = (1..=3).find(|id| is_leader(&ensemble, *id)).unwrap();
     let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
     let preflight = || run(&ensemble, leader, "preflight --members ./zoo.cfg");
@@ -107,7 +107,7 @@ fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renew
 
 #[test]
 fn a_leader_does_not_transfer_to_a_follower_that_would_reject_most_voters() {
-    let ensemble = start(5);
+    let ensemble = start(5, "need");
     let leader = (1..=5).find(|id| is_leader(&ensemble, *id)).unwrap();
 
     for id in 1..=5 {
@@ -120,4 +120,15 @@ fn a_leader_does_not_transfer_to_a_follower_that_would_reject_most_voters() {
     await_status(&ensemble, "only 2 could take part in an election");
 
     expect_refused_reload(&ensemble, leader, "the leadership transfer timed out");
+}
+
+#[test]
+fn a_leader_with_a_rejected_certificate_refuses_a_reload_without_client_authentication() {
+    let ensemble = start(3, "none");
+    let leader = (1..=3).find(|id| is_leader(&ensemble, *id)).unwrap();
+
+    install(&ensemble, leader, "new", "ca.pem");
+    await_status(&ensemble, &format!("server.{leader} has an unusable quorum certificate"));
+
+    expect_refused_reload(&ensemble, leader, "its active quorum certificate is unusable");
 }

@@ -303,7 +303,7 @@ impl Peers {
             // With TLS 1.3, a client finishes its handshake before its certificate is verified, so
             // the probe would succeed.
             PeerStep::Dial { link, is_probe: true, .. }
-                if crate::tls::learner_certificate_error(&self.ensemble).is_some() =>
+                if crate::tls::is_rejected_as_learner(&self.ensemble) =>
             {
                 self.inputs.push(Input::LinkDown { link })
             }

@@ -247,6 +247,10 @@ fn fault_that_lets_a_member_follow_but_not_lead_is_conclusive() {
             matches!(problem, Problem::ActiveRejected { is_conclusive: true, .. }),
             "{setting:?}"
         );
+
+        // A leader with this trust store would reject the member's client certificate.
+        let prevents_following = problem.unusable_certificate().unwrap().prevents_following;
+        assert_eq!(prevents_following, file == "client-trust", "{setting:?}");
     }
 }
 

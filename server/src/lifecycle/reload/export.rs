@@ -265,8 +265,9 @@ impl RunningServer {
         }
 
         // The followers' probes would not notice this, and the successor may need this server.
+        // Without client authentication too: the others must connect to its election port.
         let ensemble = dispatcher.services.config.ensemble.as_ref();
-        if let Some(error) = ensemble.and_then(crate::tls::learner_certificate_error) {
+        if let Some(error) = ensemble.and_then(crate::tls::quorum_certificate_error) {
             return Err(Refusal::Transfer(format!(
                 "this leader could not join its successor, because its active quorum certificate \
                  is unusable ({error}). Replace the key store at its current path, or restart if \
