@@ -114,7 +114,7 @@ fn unusable_certificate(ensemble: &EnsembleConfig) -> Option<RejectedCertificate
     if !ensemble.options.tls.ssl_quorum {
         return None;
     }
-    quorum_context()?.problems().iter().find_map(Problem::unusable_certificate).cloned()
+    quorum_context()?.unusable_certificate_at(clock::now().wall_ms / 1000)
 }
 
 /// Returns a context's certificate lifetimes and file problems, for the health checks. `is_serving`

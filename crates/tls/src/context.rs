@@ -11,9 +11,9 @@ use crate::hostnames::{HostnameMismatch, OnMismatch, PeerMismatches, UnverifiedP
 use crate::key_selection::KeyIndices;
 use crate::lifetime::{CredentialKind, ValidityPeriod, now};
 use crate::options::{Family, Options};
-use crate::problem::Problem;
+use crate::problem::{Problem, RejectedCertificate};
 use crate::role::Role;
-use crate::self_check::Chains;
+use crate::self_check::{Chains, SelfCheck};
 use crate::session::{PortMode, Session};
 use crate::stores::Stores;
 use crate::trust::Validators;
@@ -188,6 +188,25 @@ impl Context {
     /// the active certificates. Reads no file.
     pub fn problems(&self) -> Vec<Problem> {
         unpoisoned(self.problems.lock()).clone()
+    }
+
+    /// Returns the active quorum certificate, if peers would reject it at a time in seconds since
+    /// 1970. Unlike [`Self::problems`], this notices an expiry since the last reload. Reads no file.
+    pub fn unusable_certificate_at(&self, now: i64) -> Option<RejectedCertificate> {
+        if let Some(certificate) = self.problems().iter().find_map(Problem::unusable_certificate) {
+            return Some(certificate.clone());
+        }
+
+        let Current { own_chains, validators, .. } = &*self.current();
+        if own_chains.iter().flatten().all(|certificate| now <= certificate.not_after()) {
+            return None;
+        }
+
+        let check = SelfCheck { options: &self.options, side: self.side, validators, now };
+        let rejection = check.verify(own_chains).err()?;
+        let key_stores = self.options.key_stores(self.side);
+        let (file, _) = key_stores.into_iter().find(|(_, side)| side.has(rejection.role))?;
+        rejection.into_active_problem(file?, false).unusable_certificate().cloned()
     }
 
     /// Returns whether the context accepts connections, opens them, or both.

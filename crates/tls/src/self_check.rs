@@ -38,6 +38,8 @@ pub(crate) struct SelfCheck<'a> {
 /// A chain that failed the check.
 pub(crate) struct Rejection {
     subject: String,
+    /// The first role that failed.
+    pub role: Role,
     error: SessionError,
     prevents_following: bool,
 }
@@ -132,7 +134,7 @@ impl SelfCheck<'_> {
 
 impl Rejection {
     fn new(leaf: &Certificate, role: Role, error: SessionError) -> Self {
-        Self { subject: leaf.subject(), error, prevents_following: role == Role::Client }
+        Self { subject: leaf.subject(), role, error, prevents_following: role == Role::Client }
     }
 
     pub(crate) fn describe(self, key_store: &StoreFile) -> RejectedCertificate {

@@ -219,13 +219,27 @@ fn certificate_is_unusable_only_if_peers_certainly_reject_it() {
         let context = Context::open(options(&files, family, &[]), Side::Both).unwrap();
         let expiry = context.not_after().unwrap();
         let is_unusable_at = |now| {
+            let before_reload = context.unusable_certificate_at(now).is_some();
             context.reload_at(now);
+            assert_eq!(context.unusable_certificate_at(now).is_some(), before_reload, "{name}");
             context.problems().iter().any(|problem| problem.unusable_certificate().is_some())
         };
 
         assert!(!is_unusable_at(expiry - 1), "{name}: {:?}", context.problems());
         assert_eq!(is_unusable_at(expiry + 1), is_unusable, "{name}");
     }
+}
+
+#[test]
+fn an_expiry_is_noticed_before_the_next_reload() {
+    let files = files_of(&TestCertificate::ca("root", None));
+    let context = member(&files, &[]);
+    let not_after = context.not_after().unwrap();
+
+    assert!(context.unusable_certificate_at(not_after).is_none());
+    let certificate = context.unusable_certificate_at(not_after + 1).unwrap();
+    assert!(certificate.reason.contains("expired"), "{certificate}");
+    assert!(certificate.prevents_following);
 }
 
 #[test]
