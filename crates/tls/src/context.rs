@@ -193,7 +193,10 @@ impl Context {
     /// Returns the active quorum certificate, if peers would reject it at a time in seconds since
     /// 1970. Unlike [`Self::problems`], this notices an expiry since the last reload. Reads no file.
     pub fn unusable_certificate_at(&self, now: i64) -> Option<RejectedCertificate> {
-        if let Some(certificate) = self.problems().iter().find_map(Problem::unusable_certificate) {
+        // With a key store for each role, the client's problem has the wider effect.
+        let problems = self.problems();
+        let unusable = problems.iter().filter_map(Problem::unusable_certificate);
+        if let Some(certificate) = unusable.max_by_key(|it| it.prevents_following) {
             return Some(certificate.clone());
         }
 

@@ -243,6 +243,20 @@ fn an_expiry_is_noticed_before_the_next_reload() {
 }
 
 #[test]
+fn two_expired_key_stores_prevent_following() {
+    let ca = TestCertificate::ca("root", None);
+    let files = files_of(&ca);
+    files.write("client-key", &store_for(&ca, ClientAuth));
+    let context = member(&files, &[PER_ROLE[0]]);
+
+    let now = context.not_after().unwrap() + 1;
+    context.reload_at(now);
+
+    assert_eq!(context.problems().len(), 2);
+    assert!(context.unusable_certificate_at(now).unwrap().prevents_following);
+}
+
+#[test]
 fn fault_that_lets_a_member_follow_but_not_lead_is_conclusive() {
     let ca = TestCertificate::ca("root", None);
     let other = TestCertificate::ca("other", None);
