@@ -191,7 +191,8 @@ impl Context {
     }
 
     /// Returns the active quorum certificate, if peers would reject it at a time in seconds since
-    /// 1970. Unlike [`Self::problems`], this notices an expiry since the last reload. Reads no file.
+    /// 1970. Unlike [`Self::problems`], this notices an expiry since the last reload. It reads
+    /// no file.
     pub fn unusable_certificate_at(&self, now: i64) -> Option<RejectedCertificate> {
         // With a key store for each role, the client's problem has the wider effect.
         let problems = self.problems();

@@ -36,7 +36,7 @@ pub(crate) struct Build {
     pub program: Option<PathBuf>,
     /// Directory of the C library's shared libraries and archives.
     pub libraries: Option<PathBuf>,
-    /// The glibc in the static program. It is unknown for one that was given, or not built on Debian.
+    /// The glibc in the static binary; unknown if that was given, or not built on Debian.
     pub static_glibc: Option<SourcePackage>,
 }
 
