@@ -279,7 +279,10 @@ impl Following {
             || self.committed > epoch_zxid(self.epoch);
         // A server that has kept its clients applies nothing before UPTODATE.
         let keeps_clients = shared.wants_diff;
-        if is_established && !keeps_clients && !self.is_serving() {
+        // A leader that is not established sends a snapshot file and the whole log after it, which
+        // can take more memory than the tree. That outweighs loading the tree again after a TRUNC.
+        let may_apply = is_established || shared.is_replacing();
+        if may_apply && !keeps_clients && !self.is_serving() {
             self.batches.extend(shared, self.committed);
         }
     }

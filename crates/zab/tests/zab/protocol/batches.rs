@@ -1,4 +1,4 @@
-//! A long DIFF is applied in batches before UPTODATE.
+//! A long synchronisation is applied in batches before UPTODATE.
 
 use super::*;
 
@@ -48,6 +48,18 @@ fn only_a_learner_without_clients_applies_the_diff_of_an_established_leader_earl
         let late = outputs.iter().filter(|line| line.starts_with("commit")).count();
         assert_eq!(early + late, TXNS as usize);
     }
+}
+
+#[test]
+fn the_log_after_a_snapshot_is_applied_early_under_any_leader() {
+    let mut server = syncing(false, false);
+    server.leader_sends_plain(PacketKind::SNAP, z(2, 3));
+    server.handle(Input::SnapshotReceived { link: server.dialled });
+    send_commits(&mut server, 3);
+    assert_eq!(server.peer.last_committed(), z(2, 3), "nothing is durable yet");
+
+    server.done();
+    assert!(server.peer.last_committed() > z(3, TXNS / 2));
 }
 
 #[test]
