@@ -10,7 +10,8 @@ use oxkeeper_proto::lineage::Mark;
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
 
-/// The longest log that is searched for a transaction without an entry in the index.
+/// How far a log is searched for a transaction without an entry in the index. This covers the log
+/// of a postponed snapshot. The file may be longer, because it is preallocated.
 const MAX_UNINDEXED_BYTES: u64 = 256 << 20;
 
 /// The first zxid of a log, and the name of its file.
@@ -141,9 +142,7 @@ impl Store {
         let (log, name) = self.logs().ok()?.into_iter().rfind(|(first, _)| *first <= zxid)?;
         let file = LogFile::open(&self.disk, &self.directories.logs(), &name).ok()?;
         let indexed = self.inventory.logs.offset(log, zxid);
-        if indexed.is_none() && file.length() > MAX_UNINDEXED_BYTES {
-            return None;
-        }
+        let max_offset = if indexed.is_some() { u64::MAX } else { MAX_UNINDEXED_BYTES };
 
         let mut found = None;
         let visited = visit_records(&mut file.from(indexed).bytes(), |record| {
@@ -151,13 +150,13 @@ impl Store {
                 let entry = IndexEntry { log, zxid, offset: record.offset as u64 };
                 found = Some((entry, Mark::of(record.payload)));
             }
-            record.zxid < zxid
+            record.zxid < zxid && (record.offset as u64) < max_offset
         });
         if visited.is_ok() { found } else { None }
     }
 
-    /// Estimates the bytes of the log after a zxid that [`Store::read_from`] would read, up to
-    /// some megabytes too many.
+    /// Estimates the bytes of the log after a zxid, up to some megabytes too many. The result may be
+    /// too low if the index has no entry for the zxid.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -169,10 +168,10 @@ impl Store {
         logs.sort_unstable();
 
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= peer).unwrap_or(0);
-        let skipped_bytes = logs
-            .get(first)
-            .and_then(|(log, _)| self.inventory.logs.offset(*log, peer))
-            .unwrap_or(0);
+        // Without an entry, as in a log that startup has not read, the zxid may be at its end.
+        let skipped_bytes = logs.get(first).map_or(0, |(log, stored)| {
+            self.inventory.logs.offset(*log, peer).unwrap_or(MAX_UNINDEXED_BYTES.min(*stored))
+        });
         let stored_bytes: u64 = logs[first..].iter().map(|(_, stored)| stored).sum();
         Ok(stored_bytes.saturating_sub(skipped_bytes))
     }

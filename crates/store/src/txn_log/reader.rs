@@ -91,11 +91,6 @@ impl LogFile {
         Self { length: end.map_or(self.length, |end| self.length.min(end as usize)), ..self }
     }
 
-    /// The length of the file, without a hole at its end.
-    pub fn length(&self) -> u64 {
-        self.length as u64
-    }
-
     /// Returns a window through which its bytes are read.
     pub fn bytes(&self) -> LogWindow {
         LogWindow::new(self.file.clone(), self.length, self.begin)
