@@ -8,6 +8,7 @@
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
+use crate::system::clock::BusyInstant;
 use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget};
@@ -29,12 +30,22 @@ use std::time::{Duration, Instant};
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The tree before the replay.
+#[derive(Clone, Copy)]
+pub(crate) struct LoadedSnapshot {
+    pub nodes: u64,
+    pub data_bytes: u64,
+    /// When the snapshot had been loaded, and the log validated.
+    pub at: BusyInstant,
+}
+
 /// The state that recovery has rebuilt from the data files.
 pub(crate) struct Recovered {
     pub store: Store,
     pub tree: Tree,
     /// The zxid of the newest snapshot.
     pub snapshot_zxid: Option<Zxid>,
+    pub loaded: LoadedSnapshot,
     /// The transactions that were replayed on top of that snapshot.
     pub replayed: ReplayStats,
     /// After a reload, the transactions that the previous binary had logged but not yet applied.
@@ -197,6 +208,12 @@ fn load(
         None => Tree::new(config.tree_options()),
     };
 
+    let loaded = LoadedSnapshot {
+        nodes: tree.node_count() as u64,
+        data_bytes: tree.approximate_data_size().unsigned_abs(),
+        at: BusyInstant::now(),
+    };
+
     let mut replayed = ReplayStats { logs: opened.log.log_count(), ..ReplayStats::default() };
     let mut mismatches = MismatchLog::default();
     let report = |mismatch| mismatches.report_replayed(mismatch);
@@ -215,7 +232,7 @@ fn load(
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
     }
-    Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed, tail, disk })
+    Ok(Recovered { store: opened.store, tree, snapshot_zxid, loaded, replayed, tail, disk })
 }
 
 /// Writes a snapshot of the recovered tree on this thread. The replayed transactions then no longer

@@ -3,7 +3,8 @@
 //! Such a time can be off by a millisecond, so transactions take theirs from [`wall_ms`].
 
 use oxkeeper_replica::wire::request::Now;
-use std::time::{SystemTime, UNIX_EPOCH};
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Offset for the monotonic clock, which starts at boot, so that subtracting a duration does not
 /// underflow.
@@ -61,6 +62,29 @@ pub(crate) fn now_ms() -> u64 {
 /// Returns the monotonic clock in microseconds.
 pub(crate) fn now_us() -> u64 {
     oxkeeper_kernel::clock::monotonic_us() + MONOTONIC_OFFSET_S * 1_000_000
+}
+
+/// Returns the CPU time of the process or of the calling thread.
+pub(crate) fn cpu_time(clock: ClockId) -> Duration {
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+}
+
+/// An instant, and the CPU time that the process had used by then.
+#[derive(Clone, Copy)]
+pub(crate) struct BusyInstant {
+    at: Instant,
+    cpu: Duration,
+}
+
+impl BusyInstant {
+    pub(crate) fn now() -> Self {
+        Self { at: Instant::now(), cpu: cpu_time(ClockId::ProcessCPUTime) }
+    }
+
+    /// Returns the elapsed time, or the CPU time if that is less because the process has waited.
+    pub(crate) fn busy_since(self, earlier: Self) -> Duration {
+        (self.at - earlier.at).min(self.cpu.saturating_sub(earlier.cpu))
+    }
 }
 
 #[cfg(test)]

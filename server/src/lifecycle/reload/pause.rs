@@ -8,9 +8,11 @@
 //! The estimate omits fsync time, although a member needs several fsyncs in a row to reload and
 //! rejoin.
 
+use crate::disk::recovery::Recovered;
+use crate::system::clock::{BusyInstant, cpu_time};
 use oxkeeper_store::store::ReplaySize;
 use oxkeeper_tree::Tree;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::ClockId;
 use std::time::{Duration, Instant};
 
 // The baseline cost of loading each item.
@@ -34,8 +36,11 @@ const MIN_CALIBRATION_NS: u64 = 50_000_000;
 /// The lower limit of [`RecoverySpeed`]: however fast the startup was, loading is estimated to take
 /// at least this percentage of the baseline cost.
 const MIN_PERCENT: u64 = 50;
-/// A reload takes a snapshot first only if replaying the log would take longer than this.
+/// A shorter replay is not worth a snapshot.
 const MAX_REPLAY_MS: u64 = 100;
+/// A reload always takes a snapshot first if more transactions would be replayed. This is the
+/// default `snapCount`, so that postponed snapshots do not lengthen the pause.
+const MAX_REPLAY_TXNS: u64 = 100_000;
 /// A [`Slowdown`] divides the wall time by at least this much CPU time. For shorter work, a single
 /// preemption would otherwise look like a busy machine.
 const MIN_SAMPLE: Duration = Duration::from_millis(10);
@@ -63,6 +68,12 @@ impl StateSize {
 
     fn replay_ns(&self) -> u64 {
         self.backlog.txns * TXN_NS + self.backlog.bytes * TXN_BYTE_NS
+    }
+
+    /// Whether the speed is better measured without the replay. A reload avoids so long a replay,
+    /// and its cost depends on the kind of writes, so it says little about loading a snapshot.
+    fn is_replay_misleading(&self, snapshot: &Self) -> bool {
+        self.backlog.txns > MAX_REPLAY_TXNS && snapshot.tree_ns() >= MIN_CALIBRATION_NS
     }
 
     fn baseline_ns(&self) -> u64 {
@@ -108,29 +119,33 @@ impl Slowdown {
     }
 }
 
-fn cpu_time(clock: ClockId) -> Duration {
-    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
-}
-
 /// This machine's loading time as a percentage of the baseline.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecoverySpeed(u64);
 
 impl RecoverySpeed {
-    /// Times a recovery, whose size `state_size` returns.
-    pub(crate) fn measure<T, E>(
-        recover: impl FnOnce() -> Result<T, E>,
-        state_size: impl FnOnce(&T) -> StateSize,
-    ) -> Result<(T, Self), E> {
-        let used = || cpu_time(ClockId::ProcessCPUTime);
-        let started = Instant::now();
-        let used_before = used();
+    /// Times a recovery. The time spent waiting for a cold disk does not count: a reload reads the
+    /// files before the pause.
+    pub(crate) fn measure<E>(
+        recover: impl FnOnce() -> Result<Recovered, E>,
+    ) -> Result<(Recovered, Self), E> {
+        let started = BusyInstant::now();
         let recovered = recover()?;
+        let took = BusyInstant::now().busy_since(started);
+        let size = StateSize::from_tree(&recovered.tree, recovered.replayed.into());
 
-        // The time spent waiting for a cold disk does not count: a reload reads the files before
-        // the pause.
-        let took = started.elapsed().min(used().saturating_sub(used_before));
-        let speed = Self::calibrate(&state_size(&recovered), took);
+        let loaded = recovered.loaded;
+        let snapshot = StateSize {
+            nodes: loaded.nodes,
+            data_bytes: loaded.data_bytes,
+            backlog: ReplaySize { covered_bytes: size.backlog.bytes, ..ReplaySize::default() },
+            ..StateSize::default()
+        };
+        let speed = if size.is_replay_misleading(&snapshot) {
+            Self::calibrate(&snapshot, loaded.at.busy_since(started))
+        } else {
+            Self::calibrate(&size, took)
+        };
         Ok((recovered, speed))
     }
 
@@ -156,11 +171,13 @@ impl RecoverySpeed {
             + u64::from(is_member) * JOINING_MS
     }
 
-    /// Whether the replay would take longer than both 100 ms and loading the tree.
+    /// Whether the replay has too many transactions, or would take longer than both 100 ms and
+    /// loading the tree.
     pub(crate) fn is_snapshot_worthwhile(self, size: &StateSize, slowdown: Slowdown) -> bool {
-        size.backlog.txns > 0
+        let is_slow = size.backlog.txns > 0
             && size.replay_ns() > size.tree_ns()
-            && slowdown.scale(self.to_ms(size.replay_ns())) > MAX_REPLAY_MS
+            && slowdown.scale(self.to_ms(size.replay_ns())) > MAX_REPLAY_MS;
+        is_slow || size.backlog.txns > MAX_REPLAY_TXNS
     }
 
     fn to_ms(self, baseline_ns: u64) -> u64 {
@@ -185,13 +202,15 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_needs_a_replay_longer_than_100_ms_and_the_tree_load() {
+    fn snapshot_is_taken_before_a_slow_or_long_replay() {
         for (nodes, txns, slowdown, expected) in [
             (5, 50_000, IDLE, false),
             (5, 51_000, IDLE, true),
             (5, 20_000, Slowdown(300), true),
-            (1_000_000, 250_000, Slowdown(300), false),
-            (1_000_000, 251_000, IDLE, true),
+            (300_000, 75_000, Slowdown(300), false),
+            (300_000, 76_000, IDLE, true),
+            (3_000_000, 100_000, Slowdown(300), false),
+            (3_000_000, 100_001, IDLE, true),
         ] {
             let backlog = ReplaySize { txns, ..ReplaySize::default() };
             let load = StateSize { nodes, backlog, ..StateSize::default() };
@@ -200,6 +219,17 @@ mod tests {
                 expected,
                 "{load:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_long_replay_does_not_calibrate_the_load_of_a_large_snapshot() {
+        for (nodes, txns, expected) in
+            [(1_000_000, 100_000, false), (1_000_000, 100_001, true), (1000, 900_000, false)]
+        {
+            let snapshot = StateSize { nodes, ..StateSize::default() };
+            let backlog = ReplaySize { txns, ..ReplaySize::default() };
+            assert_eq!(StateSize { backlog, ..snapshot }.is_replay_misleading(&snapshot), expected);
         }
     }
 

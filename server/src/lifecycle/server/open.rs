@@ -7,7 +7,7 @@ use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::services::{Services, StartupState};
 use crate::lifecycle::listeners::{Listeners, address_of};
-use crate::lifecycle::reload::{InheritedState, RecoverySpeed, StateSize};
+use crate::lifecycle::reload::{InheritedState, RecoverySpeed};
 use crate::sasl::{self, SaslRegistry};
 use crate::system::clock;
 use crate::tls::ClientContext;
@@ -60,7 +60,7 @@ impl Opened {
             .flatten();
         let (recovered, speed) =
             recover(&config, &metrics, now, inherited_state.as_ref(), is_restored)?;
-        let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks } = recovered;
+        let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks, .. } = recovered;
 
         // Timers count from here: loading may have taken longer than any of them.
         let now = clock::now();
@@ -148,7 +148,7 @@ fn recover(
         None if is_restored => recovery::recover_after_restore(config, metrics, now),
         None => recovery::recover(config, metrics, now),
     };
-    RecoverySpeed::measure(recover, |it| StateSize::from_tree(&it.tree, it.replayed.into()))
+    RecoverySpeed::measure(recover)
 }
 
 fn open_ledger(config: &ServerConfig, store: &Arc<Mutex<Store>>) -> Result<Ledger, Failure> {

@@ -37,8 +37,8 @@ pub(super) fn verify_files(files: &IntegrityChecker) -> Result<Slowdown, Refusal
 }
 
 impl Exec<'_> {
-    /// Takes a snapshot if replaying the log would make up most of the pause. A failed snapshot is
-    /// not an error: the pause is then estimated with the longer replay from the previous snapshot.
+    /// Takes a snapshot if replaying the log would lengthen the pause much. A failed snapshot is not
+    /// an error: the pause is then estimated with the longer replay from the previous snapshot.
     pub(super) fn shorten_replay(
         &self,
         signal_requests: &mut SignalRequests,
