@@ -57,7 +57,7 @@ pub(crate) fn measure(
     Ok(sample)
 }
 
-fn sample_of(report: &LoadReport, server_cpu: Duration) -> io::Result<Sample> {
+pub(crate) fn sample_of(report: &LoadReport, server_cpu: Duration) -> io::Result<Sample> {
     if report.errors > 0 {
         return Err(io::Error::other(format!(
             "{} of {} requests answered with an error, the last with {}",

@@ -101,6 +101,40 @@ impl RequestSource for Creates {
     }
 }
 
+/// Overwrites the nodes that [`Creates`] has put into directories, in an order that is not
+/// sequential.
+pub struct Overwrites {
+    template: Vec<u8>,
+    /// Offset of the parent's digits.
+    parent: usize,
+    count: u64,
+    next: u64,
+}
+
+impl Overwrites {
+    pub fn new(prefix: &str, data: &[u8], count: u64) -> Self {
+        let digits = format!("{}/n{}", "x".repeat(PARENT_DIGITS), "y".repeat(NAME_DIGITS));
+        let template = frame::set_data(&format!("{prefix}p{digits}"), data);
+        let parent = template.windows(digits.len()).position(|it| it == digits.as_bytes());
+        Self { parent: parent.expect("the frame has the path"), template, count, next: 0 }
+    }
+}
+
+impl RequestSource for Overwrites {
+    fn append(&mut self, out: &mut Vec<u8>, xid: i32) {
+        let start = out.len();
+        out.extend_from_slice(&self.template);
+        let frame = &mut out[start..];
+        frame::set_xid(frame, xid);
+
+        let name = self.parent + PARENT_DIGITS + "/n".len();
+        write_digits(&mut frame[self.parent..][..PARENT_DIGITS], self.next / CHILDREN_PER_PARENT);
+        write_digits(&mut frame[name..][..NAME_DIGITS], self.next);
+        // The step is prime, so each node occurs once per round.
+        self.next = (self.next + 7919) % self.count;
+    }
+}
+
 fn write_digits(place: &mut [u8], mut number: u64) {
     for digit in place.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
@@ -160,6 +194,16 @@ mod tests {
             Creates::parents("/fill/", 1001).collect::<Vec<_>>(),
             ["/fill/p0000", "/fill/p0001"]
         );
+    }
+
+    #[test]
+    fn overwrites_jump_between_the_created_znodes() {
+        let mut source = Overwrites::new("/fill/", b"data", 10_000);
+        for path in ["/fill/p0000/n00000000", "/fill/p0007/n00007919", "/fill/p0005/n00005838"] {
+            let mut out = vec![9; 3];
+            source.append(&mut out, 0);
+            assert_eq!(out[3..], frame::set_data(path, b"data"));
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! it, as in `release tls`. For `builds`, build the other binary with `--profile shipped` too.
 
 mod idle;
+mod large_tree;
 mod loads;
 mod memory;
 mod parts;

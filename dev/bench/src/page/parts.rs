@@ -36,6 +36,11 @@
 //! values of 20 kB. It is killed, misses a write to each value, and rejoins. Then all values are
 //! rewritten with another length, and its memory is read at least 30 s later.
 //!
+//! **Large tree.** One ensemble at a time is filled with 1,000,000 znodes, and then takes 2,000,000
+//! pipelined writes, which are spread evenly over the znodes. CPU time and device bytes include the
+//! snapshots that are running at the last reply. Tuned NIO has `snapCount=1000000`. There is no
+//! warm-up beyond filling the tree.
+//!
 //! **Slow disk.** The preloaded library `dev/bench/slow_disk.c` delays each server's fsyncs. The
 //! files are in memory. For recovery, znodes have 10 kB.
 //!
@@ -55,7 +60,7 @@
 //! probe does not share is the server's.
 
 use super::loads::*;
-use super::{ECHO, Recorder, TUNED_NETTY, TUNED_NIO, idle, memory};
+use super::{ECHO, Recorder, TUNED_NETTY, TUNED_NIO, idle, large_tree, memory};
 use crate::elections::{self, Event};
 use crate::endpoint::Certificates;
 use crate::ensemble::Ensemble;
@@ -78,13 +83,14 @@ impl Part {
     }
 }
 
-pub(super) const PARTS: [Part; 6] = [
+pub(super) const PARTS: [Part; 7] = [
     Part { name: "memory", measure: memory::measure },
     Part { name: "restart", measure: restart },
     Part { name: "ensemble", measure: plaintext },
     Part { name: "tls", measure: tls },
     Part { name: "fsync", measure: slow_fsync },
     Part { name: "failover", measure: failover },
+    Part { name: "large-tree", measure: large_tree::measure },
 ];
 
 pub(super) const RESTART: &str = "Restart after a crash, 600 MB of log";

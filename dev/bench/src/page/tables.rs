@@ -2,6 +2,7 @@
 //! around the markers is edited in the pages themselves.
 
 use super::idle::{IDLE, IDLE_SESSIONS};
+use super::large_tree::LARGE_TREE;
 use super::loads::*;
 use super::memory::{EMPTY, REJOINING, REWRITTEN, SERVING, SMALL_ZNODES};
 use super::parts::{CRASH, HANG, RECOVERY, RELOAD, RESTART};
@@ -111,12 +112,23 @@ fn performance(samples: &Samples) -> Vec<Section> {
         ("tail-latency", with_echo.table("99th percentile, µs", Metric::P99Us, &paced)),
         ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &cpu)),
         ("device", tuned.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
+        ("large-tree", large_tree(samples)),
         ("idle", tuned.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE, IDLE_SESSIONS])),
         ("memory", single.table("Resident MB", Metric::Megabytes, &memory)),
         ("failover", repeated.table("Longest write, ms", Metric::Milliseconds, &failovers)),
         ("disconnects", repeated.table("Disconnected sessions", Metric::Disconnected, &failovers)),
         ("restart", single.table("Milliseconds", Metric::Milliseconds, &restarts)),
     ]
+}
+
+fn large_tree(samples: &Samples) -> String {
+    let layout = Layout { samples, servers: &[ZOOKEEPER, TUNED_NIO, OXKEEPER], rounds: 1 };
+    let rows = [
+        ("Writes/s", Metric::PerSecond),
+        ("CPU per write, µs", Metric::ServerCpuUs),
+        ("Device kB per write", Metric::DeviceKilobytes),
+    ];
+    table("", &layout.columns(), rows.map(|(label, it)| (label, layout.row(LARGE_TREE, it))))
 }
 
 fn tuning() -> String {
