@@ -8,3 +8,4 @@ mod fsync;
 mod full_disk;
 mod large_logs;
 mod lost_data;
+mod snapshot_schedule;

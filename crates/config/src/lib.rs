@@ -253,6 +253,9 @@ pub struct ClientOptions {
 pub struct StorageOptions {
     /// snapCount, at least 2.
     pub snap_count: u32,
+    /// Whether snapCount is set explicitly, even if to its default. If it is not, the snapshots of
+    /// a large tree are postponed.
+    pub is_snap_count_set: bool,
     /// snapSizeLimitInKb in bytes; `None`: off.
     pub snap_size_limit_bytes: Option<u64>,
     /// autopurge.snapRetainCount, at least 3.

@@ -77,6 +77,9 @@ pub struct SyncResources<'a> {
     /// snapshot's size. A negative factor disables syncing from the log. With `None`,
     /// [`MAX_LOG_BYTES`] applies.
     pub snapshot_size_factor: Option<f64>,
+    /// The size of a snapshot that has been postponed. It counts in place of the newest file's size
+    /// if it is larger, so that postponing does not turn a DIFF into SNAP.
+    pub postponed_snapshot_bytes: Option<u64>,
     /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a
     /// snapshot.
     pub waits_for_log: bool,
@@ -174,11 +177,7 @@ pub fn sync_learner(
         version: job.reader.map(|it| it.version),
     };
 
-    let from_log = if job.must_snap {
-        Ok(None)
-    } else {
-        plan_by_log(store, job, resources.snapshot_size_factor)
-    };
+    let from_log = if job.must_snap { Ok(None) } else { plan_by_log(store, job, &resources) };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
             send_diff_or_trunc(store, job, plan, &mut out)?;
@@ -245,10 +244,11 @@ fn send_diff_or_trunc(
 fn plan_by_log(
     store: &Mutex<Store>,
     job: &SyncJob,
-    snapshot_size_factor: Option<f64>,
+    resources: &SyncResources<'_>,
 ) -> Result<Option<(SyncPlan, Replay)>, SyncError> {
-    let snapshot_bytes = lock(store).newest_snapshot_bytes()?;
-    let max_bytes = match snapshot_size_factor {
+    let file_bytes = lock(store).newest_snapshot_bytes()?;
+    let snapshot_bytes = file_bytes.max(resources.postponed_snapshot_bytes.unwrap_or(0));
+    let max_bytes = match resources.snapshot_size_factor {
         Some(share) if share < 0.0 => return Ok(None),
         Some(share) => (snapshot_bytes as f64 * share) as u64,
         None => MAX_LOG_BYTES.max(snapshot_bytes),
@@ -261,7 +261,7 @@ fn plan_by_log(
     if estimated_bytes > max_bytes.saturating_add(ESTIMATE_ERROR_BYTES) {
         info!(
             "Syncing a learner by snapshot: it is behind by about {estimated_bytes} bytes of \
-             transaction log, and the newest snapshot has {snapshot_bytes} bytes"
+             transaction log, and a snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
     }
@@ -285,7 +285,7 @@ fn plan_by_log(
     if log_bytes > max_bytes {
         info!(
             "Syncing a learner by snapshot: it is behind by {log_bytes} bytes of transaction log, \
-             and the newest snapshot has {snapshot_bytes} bytes"
+             and a snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
     }

@@ -118,6 +118,7 @@ impl Leader {
         };
         let resources = SyncResources {
             snapshot_size_factor,
+            postponed_snapshot_bytes: None,
             waits_for_log: false,
             take: Some(&mut take),
             snapshot_refusal: None,
@@ -183,6 +184,55 @@ fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
 }
 
 #[test]
+fn a_diff_may_be_as_long_as_a_postponed_snapshot() {
+    let _serial = SERIAL.lock();
+    let leader = Leader::new(900, 20_000);
+    let diff = SyncPlan::Diff { after: at(3) };
+    for (snapshot_size_factor, snapshot_bytes, expected) in [
+        (None, 19_000_000, diff),
+        (None, 17_000_000, SyncPlan::Snap),
+        (Some(0.33), 57_000_000, diff),
+        (Some(0.33), 51_000_000, SyncPlan::Snap),
+    ] {
+        let resources = SyncResources {
+            snapshot_size_factor,
+            postponed_snapshot_bytes: Some(snapshot_bytes),
+            ..SyncResources::default()
+        };
+        let job = job(at(3), leader.last);
+        let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
+        assert_eq!(served.unwrap().plan, expected, "{snapshot_size_factor:?} of {snapshot_bytes}");
+    }
+}
+
+#[test]
+fn the_end_of_a_long_log_that_startup_has_not_read_is_compared_and_sent() {
+    let _serial = SERIAL.lock();
+    let Leader { disk, store, .. } = Leader::new(2000, 20_000);
+    let last = at(2001);
+    let mut log = store.lock().unwrap().txn_log(LogOptions::default()).unwrap();
+    log.append(&[txn(last, 0)]).unwrap();
+    log.close().unwrap();
+    take(&mut store.lock().unwrap(), last);
+    drop(store);
+
+    let disk: DiskRef = Arc::new(disk);
+    let directories = Directories::single("/data");
+    let opened = open(&disk, &directories, &OpenOptions::default(), TreeOptions::default());
+    let store = Mutex::new(opened.unwrap().store);
+
+    let peer_last = at(1990);
+    for (peer_mark, expected) in [
+        (Mark::of(&txn(peer_last, 0)), SyncPlan::Diff { after: peer_last }),
+        (Mark(7), SyncPlan::Snap),
+    ] {
+        let job = SyncJob { peer_mark, ..job(peer_last, last) };
+        let served = sync_learner(&store, &job, SyncResources::default(), &mut |_| Ok(()));
+        assert_eq!(served.unwrap().plan, expected);
+    }
+}
+
+#[test]
 fn replay_stops_only_at_a_transaction_that_is_in_the_files() {
     let _serial = SERIAL.lock();
     let Leader { disk, store, .. } = Leader::with_snapshot_at(3, 6, 0);
@@ -221,6 +271,7 @@ fn a_learner_gets_a_snapshot_if_its_last_transaction_hash_cannot_be_verified() {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
         let resources = SyncResources {
             snapshot_size_factor: None,
+            postponed_snapshot_bytes: None,
             waits_for_log: false,
             take: None,
             snapshot_refusal: None,
@@ -383,6 +434,7 @@ fn a_log_that_is_still_being_written_is_waited_for() {
         let mut take = |_| panic!("a snapshot costs more than patience");
         let resources = SyncResources {
             snapshot_size_factor: None,
+            postponed_snapshot_bytes: None,
             waits_for_log: true,
             take: Some(&mut take),
             snapshot_refusal: None,

@@ -1,18 +1,16 @@
 //! Takes a snapshot soon after this server has become the leader. ZooKeeper's leader takes one
 //! before it serves, and procedures that copy only its newest snapshot and log rely on that.
 
-use crate::disk::snapshots::{MIN_LOG_SPACE_BYTES, SnapshotRequests};
+use crate::disk::snapshots::{MIN_LOG_SPACE_BYTES, SnapshotRequests, estimate_snapshot_bytes};
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::observation::health::is_disk_low_after_writing;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
-use oxkeeper_kernel::resources::{self, ResourceUsage};
-use oxkeeper_monitor::health::{Limit, Usage};
+use oxkeeper_kernel::resources;
 
 /// How long the server leads first, so that the snapshot does not slow down the failover, and a
 /// series of elections causes only one.
 const DELAY_MS: u64 = 5_000;
-/// The bytes of a znode in a snapshot, apart from its path and data.
-const ZNODE_OVERHEAD_BYTES: u64 = 76;
 
 #[derive(Default)]
 pub(super) struct LeaderSnapshot {
@@ -61,18 +59,8 @@ impl LeaderSnapshot {
 
 /// Returns whether the health check `disk-low` would fail after an uncompressed snapshot.
 fn would_fill_disk(dispatcher: &Dispatcher) -> bool {
-    let tree = dispatcher.tree();
-    let snapshot_bytes = tree.approximate_data_size().unsigned_abs()
-        + tree.node_count() as u64 * ZNODE_OVERHEAD_BYTES;
-    drop(tree);
-
+    let snapshot_bytes = estimate_snapshot_bytes(&dispatcher.tree());
     let services = &dispatcher.services;
     let directory = services.data.current_path(&services.config.snap_dir());
-    let Some(ResourceUsage { used, max }) = resources::disk(&directory).and_then(|it| it.bytes)
-    else {
-        return false;
-    };
-    let used = used.saturating_add(snapshot_bytes);
-    Usage { limit: Limit::Disk, subject: String::new(), is_visible: true, used, max }
-        .is_near_limit()
+    resources::disk(&directory).is_some_and(|disk| is_disk_low_after_writing(&disk, snapshot_bytes))
 }

@@ -36,6 +36,13 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_PAUSE_FACTOR: u64 = 10;
 /// The free space that a retry, or a new leader's snapshot, leaves for the transaction log.
 pub(super) const MIN_LOG_SPACE_BYTES: u64 = 4 << 20;
+/// The bytes of a znode in a snapshot, apart from its path and data.
+const ZNODE_OVERHEAD_BYTES: u64 = 76;
+
+/// Estimates the size of an uncompressed snapshot, without walking the tree.
+pub(super) fn estimate_snapshot_bytes(tree: &Tree) -> u64 {
+    tree.approximate_data_size().unsigned_abs() + tree.node_count() as u64 * ZNODE_OVERHEAD_BYTES
+}
 
 /// The zxid and the path of a snapshot.
 pub(crate) type WrittenSnapshot = (Zxid, PathBuf);
@@ -72,6 +79,8 @@ struct SnapshotState {
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is abandoned.
     is_cancelled: AtomicBool,
+    /// Whether the last snapshot has failed or was cancelled.
+    has_failed: AtomicBool,
     /// The earliest time to retry the last snapshot, if it has failed.
     retry_at_ms: AtomicU64,
 }
@@ -136,6 +145,11 @@ impl SnapshotRequests {
 
     pub(crate) fn is_running(&self) -> bool {
         self.state.is_running.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the last snapshot has failed or was cancelled.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.state.has_failed.load(Ordering::SeqCst)
     }
 
     /// Reduces the throttling of the running snapshot.
@@ -254,6 +268,7 @@ impl SnapshotThread {
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
         drop(replaced_znodes);
 
+        self.state.has_failed.store(written.is_err(), Ordering::SeqCst);
         let pause_ms = started.elapsed().as_millis() as u64 * RETRY_PAUSE_FACTOR;
         self.state.retry_at_ms.store(clock::now_ms() + pause_ms, Ordering::SeqCst);
         // Two failures are not reported as disk faults: a cancelled snapshot, and an optional one

@@ -11,6 +11,7 @@ mod snapshot_schedule;
 mod waiting;
 
 pub(crate) use pausing::PausedWriter;
+pub(crate) use snapshot_schedule::postponed_snapshot_bytes;
 
 use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
@@ -199,9 +200,10 @@ impl TransactionWriter {
             [applied, fsync_timed, Some(Input::LogSynced { through })].into_iter().flatten(),
         );
 
-        schedule.txns += entries.len() as u64;
         schedule.rollback.record_written(entries[0].zxid);
-        entries.clear();
+        for entry in entries.drain(..) {
+            schedule.record(&entry);
+        }
         self.snapshot_if_due(schedule);
         Ok(())
     }

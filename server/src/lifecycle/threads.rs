@@ -11,7 +11,9 @@ use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::session_log::{self, SessionRecorder};
 use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
 use crate::disk::streaming;
-use crate::disk::transaction_writer::{ReplayStats, TransactionWriter, preallocate};
+use crate::disk::transaction_writer::{
+    ReplayStats, TransactionWriter, postponed_snapshot_bytes, preallocate,
+};
 use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -154,7 +156,7 @@ fn start_snapshots(
     Ok(requests)
 }
 
-/// Lets the synchronisation of a learner search the tree and take a snapshot of it.
+/// Lets the synchronisation of a learner search and measure the tree, and take a snapshot of it.
 fn share_tree_with_links(dispatcher: &Arc<Dispatcher>) {
     let Some(links) = &dispatcher.links else { return };
 
@@ -162,6 +164,10 @@ fn share_tree_with_links(dispatcher: &Arc<Dispatcher>) {
     let weak = Arc::downgrade(dispatcher);
     let search = move || weak.upgrade()?.tree().any_container_or_ttl_node();
     links.container_search.get_or_init(|| Box::new(search));
+
+    let weak = Arc::downgrade(dispatcher);
+    let estimate = move || postponed_snapshot_bytes(&*weak.upgrade()?);
+    links.postponed_snapshot_bytes.get_or_init(|| Box::new(estimate));
 
     let weak = Arc::downgrade(dispatcher);
     let take_snapshot = move |through, wait| match weak.upgrade() {

@@ -41,7 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-pub(crate) use limits::{LimitObservations, Resources};
+pub(crate) use limits::{LimitObservations, Resources, is_disk_low_after_writing};
 
 /// Number of recent leader changes to remember.
 const MAX_LEADER_CHANGES: usize = 16;

@@ -19,6 +19,7 @@ impl Loader {
         config.clients.max_session_timeout_ms = max_ms;
 
         config.storage.snap_count = self.at_least(rows::SNAP_COUNT, MIN_SNAP_COUNT);
+        config.storage.is_snap_count_set = self.has_value(rows::SNAP_COUNT);
         config.storage.autopurge_snap_retain_count =
             self.at_least(rows::SNAP_RETAIN_COUNT, MIN_SNAP_RETAIN_COUNT);
         config.jute_max_buffer_extra_bytes = match self.get(rows::JUTE_MAX_BUFFER_EXTRA) {

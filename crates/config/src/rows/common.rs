@@ -139,6 +139,7 @@ options! {
     }
 
     /// A snapshot is taken when the log has grown by 50 to 100 % of this number. At least 2.
+    /// If it is not set, [large trees get fewer snapshots](../operate/deploy.md#sizing).
     "snapCount" as SNAP_COUNT: i64 => {
         scope: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
         status: Supported(ByKey),

@@ -145,6 +145,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("storage::full_disk", &[], &[]),
     ("storage::large_logs", &[&JAVA], &[]),
     ("storage::lost_data", &[&JAVA], &[Background]),
+    ("storage::snapshot_schedule", &[], &[]),
     ("tools::backup", &[&JAVA], &[Background]),
     ("tools::benchmark", &[], &[LoadGenerator]),
     ("tools::cli", &[&JAVA], &[Background]),

@@ -82,7 +82,9 @@ impl TransactionWriter {
         // The reload has failed. Do the bookkeeping for the entries that were written above, which
         // was left out because the reload held the core's lock.
         let Some(written) = written else { return };
-        schedule.txns += written.len() as u64;
+        for entry in &written {
+            schedule.record(entry);
+        }
         if dispatcher.links.is_some() {
             let bytes = written.iter().map(|entry| entry.payload.len()).sum();
             dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);

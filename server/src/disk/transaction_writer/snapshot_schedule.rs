@@ -1,21 +1,64 @@
 //! Decides when the transaction writer rolls the log and starts a snapshot, by `snapCount` and
 //! `snapSizeLimitInKb`.
+//!
+//! Unless `snapCount` is set, a large tree *postpones* a snapshot that is due by count, until the
+//! log is as long as that snapshot would be. The log is not rolled meanwhile, so the newest
+//! snapshot and the newest log cover as much as they do without postponing.
 
 use super::rollback::RollbackSnapshot;
 use super::{ReplayStats, TransactionWriter, exit_fatally};
-use crate::disk::snapshots::StartOutcome;
+use crate::disk::snapshots::{StartOutcome, estimate_snapshot_bytes};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::log_work::LogEntry;
+use crate::system::locks::unpoisoned;
 use log::warn;
+use oxkeeper_store::format::log::RECORD_OVERHEAD_BYTES;
 
 /// A snapshot that becomes due while another is running is skipped. Once more than this many
 /// transactions have accumulated that way, the running snapshot is throttled less, to limit the log
 /// that a restart must replay. Replaying this many takes about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
+/// A smaller snapshot is not postponed. It costs about as much as the log of one interval.
+const MIN_POSTPONED_SNAPSHOT_BYTES: u64 = 16 << 20;
+/// The most log for which a snapshot is postponed. A restart must replay it.
+const MAX_POSTPONED_TXNS: u64 = 1_000_000;
+const MAX_POSTPONED_LOG_BYTES: u64 = 192 << 20;
+
+/// Returns the estimated size of a snapshot of the tree, if one may have been postponed since the
+/// newest file. This locks the store, so the transaction writer must not call it.
+pub(crate) fn postponed_snapshot_bytes(dispatcher: &Dispatcher) -> Option<u64> {
+    let snapshot_bytes = postponable_snapshot_bytes(dispatcher)?;
+    let services = &dispatcher.services;
+    let txns = unpoisoned(services.store.lock()).measure_replay().txns;
+    (txns > u64::from(services.config.storage.snap_count / 2)).then_some(snapshot_bytes)
+}
+
+/// Returns the estimated size of a snapshot of the tree, if such a snapshot may be postponed.
+fn postponable_snapshot_bytes(dispatcher: &Dispatcher) -> Option<u64> {
+    if dispatcher.services.config.storage.is_snap_count_set {
+        return None;
+    }
+    Some(estimate_snapshot_bytes(&dispatcher.tree()))
+        .filter(|it| *it > MIN_POSTPONED_SNAPSHOT_BYTES)
+}
+
+/// How far the next snapshot may be postponed.
+struct Postponement {
+    max_txns: u64,
+    max_log_bytes: u64,
+    /// The number of transactions at which the snapshot is expected; 0 until it is postponed.
+    until_txns: u64,
+    /// After this many transactions, a snapshot that is still running is throttled less.
+    urgent_txns: u64,
+}
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
 /// writing theirs at the same time.
 pub(super) struct SnapshotSchedule {
     /// Transactions since the last snapshot was due.
-    pub txns: u64,
+    txns: u64,
+    /// The length of their payloads.
+    payload_bytes: u64,
     /// The transactions counted by snapshots that were skipped because another one was running. It
     /// is reset when a snapshot starts, and when the running one is made more urgent.
     skipped_txns: u64,
@@ -24,6 +67,8 @@ pub(super) struct SnapshotSchedule {
     /// The next snapshot is due after this many transactions, or after `bytes_due` bytes of log.
     txns_due: u64,
     bytes_due: Option<u64>,
+    /// `None` after a skipped snapshot, because the log is then longer than `txns` shows.
+    postponement: Option<Postponement>,
     /// The state of the random number generator, which must not be 0.
     random: u64,
     pub rollback: RollbackSnapshot,
@@ -32,18 +77,43 @@ pub(super) struct SnapshotSchedule {
 impl SnapshotSchedule {
     /// Chooses each limit at random between half of its configured value and the full value.
     fn draw_limits(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
-        let half = u64::from(snap_count / 2).max(1);
-        self.txns_due = half + self.random() % half;
-        self.bytes_due = size_limit_bytes.map(|limit| {
-            let half = (limit / 2).max(1);
-            half + self.random() % half
+        self.txns_due = self.draw_limit(snap_count.into());
+        self.bytes_due = size_limit_bytes.map(|limit| self.draw_limit(limit));
+        self.postponement = Some(Postponement {
+            max_txns: self.draw_limit(MAX_POSTPONED_TXNS),
+            max_log_bytes: self.draw_limit(MAX_POSTPONED_LOG_BYTES),
+            until_txns: 0,
+            urgent_txns: URGENT_TXNS,
         });
     }
 
+    fn draw_limit(&mut self, limit: u64) -> u64 {
+        let half = (limit / 2).max(1);
+        half + self.random() % half
+    }
+
+    /// Counts a transaction that has been logged.
+    #[inline]
+    pub(super) fn record(&mut self, entry: &LogEntry) {
+        self.txns += 1;
+        self.payload_bytes += entry.payload.len() as u64;
+    }
+
+    /// Returns for how many more transactions of the average length a snapshot of this size may be
+    /// postponed.
+    fn postponable_txns(&self, snapshot_bytes: u64) -> u64 {
+        let Some(limits) = &self.postponement else { return 0 };
+        let log_bytes = self.payload_bytes + self.txns * RECORD_OVERHEAD_BYTES as u64;
+        let bytes_left = snapshot_bytes.min(limits.max_log_bytes).saturating_sub(log_bytes);
+        let txns_left = limits.max_txns.saturating_sub(self.txns);
+        txns_left.min(bytes_left * self.txns / log_bytes.max(1))
+    }
+
     /// Returns the number of transactions until the next snapshot rolls the log. Returns `u64::MAX`
-    /// if the snapshot is overdue: a joining member postpones it for an unknown time.
+    /// if the snapshot is overdue: a joining member delays it for an unknown time.
     pub(super) fn txns_left(&self) -> u64 {
-        self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
+        let txns_due = self.postponement.as_ref().map_or(0, |it| it.until_txns).max(self.txns_due);
+        txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
     }
 
     /// Returns the next number of an xorshift64* generator.
@@ -62,10 +132,12 @@ impl TransactionWriter {
         let config = &self.dispatcher.services.config;
         let mut schedule = SnapshotSchedule {
             txns,
+            payload_bytes: bytes,
             skipped_txns: 0,
             log_bytes_at_last,
             txns_due: 0,
             bytes_due: None,
+            postponement: None,
             random: self.seed | 1,
             rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
@@ -83,17 +155,17 @@ impl TransactionWriter {
 
         let is_for_rollback = schedule.rollback.is_due(|| self.dispatcher.tree().last_zxid())
             && !self.snapshots.is_running();
-        let is_due =
-            schedule.txns > schedule.txns_due || schedule.bytes_due.is_some_and(|due| bytes > due);
+        let is_due_by_count = schedule.txns > schedule.txns_due && !self.postpone(schedule);
+        let is_due = is_due_by_count || schedule.bytes_due.is_some_and(|due| bytes > due);
         if !is_due && !is_for_rollback {
             return;
         }
 
         let config = &self.dispatcher.services.config;
-        let is_due_by_size = schedule.txns <= schedule.txns_due;
         schedule.skipped_txns += schedule.txns;
         schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         schedule.txns = 0;
+        schedule.payload_bytes = 0;
         schedule.log_bytes_at_last = self.ledger.log().total_bytes();
 
         if let Err(failure) = self.ledger.log().roll_if_possible() {
@@ -101,7 +173,8 @@ impl TransactionWriter {
         }
         if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
             warn!("Too busy to snap, skipping");
-            if is_due_by_size || schedule.skipped_txns > URGENT_TXNS {
+            schedule.postponement = None;
+            if !is_due_by_count || schedule.skipped_txns > URGENT_TXNS {
                 schedule.skipped_txns = 0;
                 self.snapshots.raise_urgency();
             }
@@ -112,5 +185,83 @@ impl TransactionWriter {
             schedule.rollback = RollbackSnapshot::NotNeeded;
         }
         schedule.skipped_txns = 0;
+    }
+
+    /// Postpones the snapshot that is due by count. Returns false if it must be taken now.
+    fn postpone(&self, schedule: &mut SnapshotSchedule) -> bool {
+        let Some(snapshot_bytes) = postponable_snapshot_bytes(&self.dispatcher) else {
+            return false;
+        };
+        let txns_left = schedule.postponable_txns(snapshot_bytes);
+        // After a failed or cancelled snapshot, the log is longer than the schedule knows.
+        if txns_left == 0 || self.snapshots.has_failed() {
+            return false;
+        }
+
+        // A purge keeps the log after each retained snapshot. That must not cause `disk-low`.
+        let services = &self.dispatcher.services;
+        let retained = u64::from(services.config.storage.autopurge_snap_retain_count);
+        let kept_bytes = retained * snapshot_bytes.min(MAX_POSTPONED_LOG_BYTES);
+        if services.health.limits.is_disk_low_after_logging(kept_bytes) {
+            return false;
+        }
+
+        let Some(postponement) = &mut schedule.postponement else { return false };
+        postponement.until_txns = schedule.txns + txns_left;
+        if schedule.txns > postponement.urgent_txns {
+            postponement.urgent_txns = schedule.txns + URGENT_TXNS;
+            if self.snapshots.is_running() {
+                self.snapshots.raise_urgency();
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Returns the length of the log, in transactions, at which postponing ends.
+    fn postponed_txns(seed: u64, record_bytes: u64, snapshot_bytes: u64) -> u64 {
+        let mut schedule = SnapshotSchedule {
+            txns: 50_000,
+            payload_bytes: 0,
+            skipped_txns: 0,
+            log_bytes_at_last: 0,
+            txns_due: 0,
+            bytes_due: None,
+            postponement: None,
+            random: seed,
+            rollback: RollbackSnapshot::NotNeeded,
+        };
+        schedule.draw_limits(100_000, None);
+
+        loop {
+            schedule.payload_bytes = schedule.txns * (record_bytes - RECORD_OVERHEAD_BYTES as u64);
+            if schedule.postponable_txns(snapshot_bytes) == 0 {
+                return schedule.txns;
+            }
+            schedule.txns += 1000;
+        }
+    }
+
+    #[test]
+    fn a_snapshot_is_postponed_until_the_log_is_as_long() {
+        assert_eq!(postponed_txns(1, 200, 40_000_000), 200_000);
+        assert_eq!(postponed_txns(1, 1000, 40_000_000), 50_000);
+    }
+
+    #[test]
+    fn both_caps_are_drawn_between_50_and_100_percent() {
+        for (record_bytes, cap_txns) in [(64, 1_000_000), (1024, 192 * MIB / 1024)] {
+            let ends = (1..=200).map(|seed| postponed_txns(seed, record_bytes, 4096 * MIB));
+            let percents: Vec<u64> = ends.map(|txns| txns * 100 / cap_txns).collect();
+
+            let range = (percents.iter().min(), percents.iter().max());
+            assert!(matches!(range, (Some(50..55), Some(95..=100))), "{record_bytes}: {range:?}");
+        }
     }
 }

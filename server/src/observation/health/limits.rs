@@ -3,6 +3,7 @@
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_kernel::resources::{Disk, ResourceUsage};
+use oxkeeper_monitor::health::{Limit, Usage};
 use oxkeeper_replica::front::LargeFrame;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -15,10 +16,19 @@ const MAX_FRAMES: usize = 32;
 /// Usage of operating system resources.
 #[derive(Clone, Default)]
 pub(crate) struct Resources {
-    /// Each file system with data, and a directory on it.
+    /// Each file system with data, and a directory on it. That of the transaction log comes first.
     pub disks: Vec<(PathBuf, Disk)>,
     pub descriptors: Option<ResourceUsage>,
     pub memory: Option<ResourceUsage>,
+}
+
+/// Returns whether `disk-low` would be reported if the disk held this many more bytes.
+pub(crate) fn is_disk_low_after_writing(disk: &Disk, bytes: u64) -> bool {
+    disk.bytes.is_some_and(|ResourceUsage { used, max }| {
+        let used = used.saturating_add(bytes);
+        Usage { limit: Limit::Disk, subject: String::new(), is_visible: true, used, max }
+            .is_near_limit()
+    })
 }
 
 #[derive(Default)]
@@ -36,6 +46,13 @@ impl LimitObservations {
 
     pub(crate) fn set_resources(&self, resources: Resources) {
         *unpoisoned(self.resources.lock()) = resources;
+    }
+
+    /// Returns whether `disk-low` is reported, or would be with this many more bytes of log.
+    pub(crate) fn is_disk_low_after_logging(&self, log_bytes: u64) -> bool {
+        let resources = unpoisoned(self.resources.lock());
+        let mut disks = resources.disks.iter().zip([log_bytes, 0]);
+        disks.any(|((_, disk), bytes)| is_disk_low_after_writing(disk, bytes))
     }
 
     /// Returns the large frames of the last minutes, the largest first.

@@ -41,6 +41,9 @@ pub type Snapshotter = dyn Fn(Zxid, WaitForCapacity) -> io::Result<SnapshotStrea
 /// Returns the path of a container or TTL node in the live tree.
 pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
 
+/// Returns the value for [`SyncResources::postponed_snapshot_bytes`].
+pub type SnapshotEstimate = dyn Fn() -> Option<u64> + Send + Sync;
+
 /// All open links of a server.
 pub struct Links {
     links: Mutex<HashMap<LinkId, Arc<Link>>>,
@@ -57,6 +60,8 @@ pub struct Links {
     pub snapshotter: OnceLock<Box<Snapshotter>>,
     /// Finds znodes that a learner on ZooKeeper 3.4 must not receive. Set during startup.
     pub container_search: OnceLock<Box<ContainerSearch>>,
+    /// Set during startup.
+    pub postponed_snapshot_bytes: OnceLock<Box<SnapshotEstimate>>,
     pub metrics: Metrics,
 }
 
@@ -72,6 +77,7 @@ impl Links {
             received_snapshot: Mutex::default(),
             snapshotter: OnceLock::default(),
             container_search: OnceLock::default(),
+            postponed_snapshot_bytes: OnceLock::default(),
             metrics,
         })
     }
@@ -243,6 +249,11 @@ impl Synchronisation {
         loop {
             let resources = SyncResources {
                 snapshot_size_factor: self.snapshot_size_factor,
+                postponed_snapshot_bytes: self
+                    .links
+                    .postponed_snapshot_bytes
+                    .get()
+                    .and_then(|it| it()),
                 waits_for_log: retries_left > 0,
                 take: Some(&mut take_snapshot),
                 snapshot_refusal: refusal.as_deref(),
