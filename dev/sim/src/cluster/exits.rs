@@ -16,7 +16,10 @@ impl Cluster {
         // Nor can a start know the names of the snapshots that are gone.
         let names_lost_snapshots = message.starts_with("No snapshot found, but there are log")
             && state.replaced_files.iter().any(|name| name.starts_with("snapshot."));
-        let names_other_file = names_lost_snapshots || names_any(&state.replaced_files);
+        // It knows a log that is missing between two others by the zxids around the gap.
+        let names_lost_log = state.replaced_files.iter().any(|name| names_gap_at(message, name));
+        let names_other_file =
+            names_lost_snapshots || names_lost_log || names_any(&state.replaced_files);
 
         // A failed write or a full disk must not be reported as corruption.
         let is_disk_error = !matches!(reason, ExitReason::Corrupt(_));
@@ -48,9 +51,31 @@ fn names_file(message: &str, name: &str) -> bool {
     words.map(|word| word.trim_end_matches('.')).any(|word| word == name)
 }
 
+/// Returns whether a message reports missing transactions that include the first one of this log.
+fn names_gap_at(message: &str, name: &str) -> bool {
+    let zxid_after = |label: &str| {
+        let (_, rest) = message.split_once(label)?;
+        let digits = rest.split(|it: char| !it.is_ascii_hexdigit()).next()?;
+        i64::from_str_radix(digits, 16).ok()
+    };
+    let gap = zxid_after(" comes after 0x").zip(zxid_after(": zxid 0x"));
+    let first = oxkeeper_store::names::log_zxid(name);
+    gap.zip(first).is_some_and(|((before, after), first)| before < first.0 && first.0 < after)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_gap_is_explained_only_by_a_log_inside_it() {
+        let message = "transactions are missing in log.14 at offset 16: zxid 0x14 comes after 0x2.";
+        for (name, expected) in
+            [("log.3", true), ("log.2", false), ("log.14", false), ("snapshot.3", false)]
+        {
+            assert_eq!(names_gap_at(message, name), expected, "{name}");
+        }
+    }
 
     #[test]
     fn an_exit_must_name_a_fault_of_its_own_server() {
