@@ -6,7 +6,7 @@ use std::fs;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, Synchronisation};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_compat_tests::wire::request;
 
 const DISK_MIB: u32 = 1024;
@@ -39,7 +39,7 @@ fn exceed_snap_count(client: &mut Client) {
     }
 }
 
-/// A standalone server whose newest snapshot has the whole tree.
+/// A single server whose newest snapshot has the whole tree.
 struct LargeTree {
     client: Client,
     server: Server,
@@ -51,11 +51,12 @@ impl LargeTree {
     fn start(options: Options) -> LargeTree {
         let directory = TemporaryDirectory::new();
         let disk = SmallDisk::with_size(directory.path.join("disk"), DISK_MIB);
+        fs::write(disk.path.join("myid"), "1").expect("myid");
         let options = options.line("dataDir", &disk.path.display().to_string());
         let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
         grow_tree(&mut Client::connect(server.address()), TREE_MEGABYTES);
 
-        // A standalone server takes a snapshot when it restarts.
+        // A server takes a snapshot when it restarts alone, or has become the leader.
         server.kill();
         server.restart();
         let client = Client::connect(server.address());
@@ -96,6 +97,22 @@ fn an_explicit_snap_count_or_a_lack_of_space_prevents_postponing() {
         exceed_snap_count(&mut tree.client);
         assert!(tree.due_snapshots() > 0, "{key}");
     }
+}
+
+#[test]
+#[ignore = "part of the release check"]
+fn a_member_that_may_become_read_only_postpones_nothing() {
+    let options = Options::test_defaults().property("readonlymode.enabled", "true");
+    let server = format!("127.0.0.1:{}:{}", free_port(), free_port());
+    let options = options.line("standaloneEnabled", "false").line("server.1", &server);
+    let options = options.line("initLimit", "10").line("syncLimit", "5");
+
+    // The log that has built the tree still counts, so the first snapshot is never postponed.
+    let mut tree = LargeTree::start(options);
+    for _ in 0..2 {
+        exceed_snap_count(&mut tree.client);
+    }
+    assert!(tree.due_snapshots() >= 2);
 }
 
 #[test]

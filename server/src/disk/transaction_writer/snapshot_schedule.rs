@@ -10,9 +10,11 @@ use super::{ReplayStats, TransactionWriter, exit_fatally};
 use crate::disk::snapshots::{StartOutcome, estimate_snapshot_bytes};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::LogEntry;
+use crate::dispatch::services::Services;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_store::format::log::RECORD_OVERHEAD_BYTES;
+use oxkeeper_store::names::Compression;
 
 /// A snapshot that becomes due while another is running is skipped. Once more than this many
 /// transactions have accumulated that way, the running snapshot is throttled less, to limit the log
@@ -27,25 +29,39 @@ const MAX_POSTPONED_LOG_BYTES: u64 = 192 << 20;
 /// Returns the estimated size of a snapshot of the tree, if one may have been postponed since the
 /// newest file. This locks the store, so the transaction writer must not call it.
 pub(crate) fn postponed_snapshot_bytes(dispatcher: &Dispatcher) -> Option<u64> {
+    let Services { config, store, .. } = &*dispatcher.services;
+    // The estimate says nothing about the size of a compressed file.
+    if config.compression() != Compression::None {
+        return None;
+    }
+
     let snapshot_bytes = postponable_snapshot_bytes(dispatcher)?;
-    let services = &dispatcher.services;
-    let txns = unpoisoned(services.store.lock()).measure_replay().txns;
-    (txns > u64::from(services.config.storage.snap_count / 2)).then_some(snapshot_bytes)
+    let txns = unpoisoned(store.lock()).measure_replay().txns;
+    (txns > u64::from(config.storage.snap_count / 2)).then_some(snapshot_bytes)
 }
 
 /// Returns the estimated size of a snapshot of the tree, if such a snapshot may be postponed.
 fn postponable_snapshot_bytes(dispatcher: &Dispatcher) -> Option<u64> {
-    if dispatcher.services.config.storage.is_snap_count_set {
+    let config = &dispatcher.services.config;
+    // A read-only member has clients, but cannot take a snapshot to shorten a reload.
+    let may_be_read_only = config.read_only_mode_enabled && config.ensemble.is_some();
+    if config.storage.is_snap_count_set || may_be_read_only {
         return None;
     }
-    Some(estimate_snapshot_bytes(&dispatcher.tree()))
-        .filter(|it| *it > MIN_POSTPONED_SNAPSHOT_BYTES)
+
+    let snapshot_bytes = estimate_snapshot_bytes(&dispatcher.tree());
+    (snapshot_bytes > MIN_POSTPONED_SNAPSHOT_BYTES).then_some(snapshot_bytes)
 }
 
 /// How far the next snapshot may be postponed.
 struct Postponement {
     max_txns: u64,
     max_log_bytes: u64,
+    /// The largest estimate since the last snapshot began. A restart loads that tree, so a much
+    /// smaller one needs a snapshot to fit the memory that it is given.
+    peak_snapshot_bytes: u64,
+    /// Limits the growth of a compressed tree. The size of its file decides how long a DIFF may be.
+    max_snapshot_bytes: u64,
     /// The number of transactions at which the snapshot is expected; 0 until it is postponed.
     until_txns: u64,
     /// After this many transactions, a snapshot that is still running is throttled less.
@@ -79,9 +95,18 @@ impl SnapshotSchedule {
     fn draw_limits(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
         self.txns_due = self.draw_limit(snap_count.into());
         self.bytes_due = size_limit_bytes.map(|limit| self.draw_limit(limit));
+    }
+
+    /// Allows the snapshot after one of this size to be postponed, up to random limits.
+    fn allow_postponing(&mut self, snapshot_bytes: u64, compression: Compression) {
         self.postponement = Some(Postponement {
             max_txns: self.draw_limit(MAX_POSTPONED_TXNS),
             max_log_bytes: self.draw_limit(MAX_POSTPONED_LOG_BYTES),
+            peak_snapshot_bytes: snapshot_bytes,
+            max_snapshot_bytes: match compression {
+                Compression::None => u64::MAX,
+                Compression::Gz | Compression::Snappy => snapshot_bytes + snapshot_bytes / 10,
+            },
             until_txns: 0,
             urgent_txns: URGENT_TXNS,
         });
@@ -101,8 +126,14 @@ impl SnapshotSchedule {
 
     /// Returns for how many more transactions of the average length a snapshot of this size may be
     /// postponed.
-    fn postponable_txns(&self, snapshot_bytes: u64) -> u64 {
-        let Some(limits) = &self.postponement else { return 0 };
+    fn postponable_txns(&mut self, snapshot_bytes: u64) -> u64 {
+        let Some(limits) = &mut self.postponement else { return 0 };
+        limits.peak_snapshot_bytes = limits.peak_snapshot_bytes.max(snapshot_bytes);
+        let has_shrunk = snapshot_bytes * 10 < limits.peak_snapshot_bytes * 9;
+        if has_shrunk || snapshot_bytes > limits.max_snapshot_bytes {
+            return 0;
+        }
+
         let log_bytes = self.payload_bytes + self.txns * RECORD_OVERHEAD_BYTES as u64;
         let bytes_left = snapshot_bytes.min(limits.max_log_bytes).saturating_sub(log_bytes);
         let txns_left = limits.max_txns.saturating_sub(self.txns);
@@ -142,6 +173,7 @@ impl TransactionWriter {
             rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
         schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        self.allow_postponing(&mut schedule);
         schedule
     }
 
@@ -166,6 +198,7 @@ impl TransactionWriter {
         schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         schedule.txns = 0;
         schedule.payload_bytes = 0;
+        schedule.postponement = None;
         schedule.log_bytes_at_last = self.ledger.log().total_bytes();
 
         if let Err(failure) = self.ledger.log().roll_if_possible() {
@@ -173,7 +206,6 @@ impl TransactionWriter {
         }
         if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
             warn!("Too busy to snap, skipping");
-            schedule.postponement = None;
             if !is_due_by_count || schedule.skipped_txns > URGENT_TXNS {
                 schedule.skipped_txns = 0;
                 self.snapshots.raise_urgency();
@@ -185,6 +217,12 @@ impl TransactionWriter {
             schedule.rollback = RollbackSnapshot::NotNeeded;
         }
         schedule.skipped_txns = 0;
+        self.allow_postponing(schedule);
+    }
+
+    fn allow_postponing(&self, schedule: &mut SnapshotSchedule) {
+        let snapshot_bytes = estimate_snapshot_bytes(&self.dispatcher.tree());
+        schedule.allow_postponing(snapshot_bytes, self.dispatcher.services.config.compression());
     }
 
     /// Postpones the snapshot that is due by count. Returns false if it must be taken now.
@@ -198,10 +236,11 @@ impl TransactionWriter {
             return false;
         }
 
-        // A purge keeps the log after each retained snapshot. That must not cause `disk-low`.
+        // A purge keeps the log after each retained snapshot, and the one before the oldest. That
+        // must not cause `disk-low`.
         let services = &self.dispatcher.services;
         let retained = u64::from(services.config.storage.autopurge_snap_retain_count);
-        let kept_bytes = retained * snapshot_bytes.min(MAX_POSTPONED_LOG_BYTES);
+        let kept_bytes = (retained + 1) * snapshot_bytes.min(MAX_POSTPONED_LOG_BYTES);
         if services.health.limits.is_disk_low_after_logging(kept_bytes) {
             return false;
         }
@@ -224,8 +263,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Returns the length of the log, in transactions, at which postponing ends.
-    fn postponed_txns(seed: u64, record_bytes: u64, snapshot_bytes: u64) -> u64 {
+    /// Returns a schedule whose snapshot is due by count. The last one had 40 MB.
+    fn due_schedule(seed: u64, compression: Compression) -> SnapshotSchedule {
         let mut schedule = SnapshotSchedule {
             txns: 50_000,
             payload_bytes: 0,
@@ -237,8 +276,13 @@ mod tests {
             random: seed,
             rollback: RollbackSnapshot::NotNeeded,
         };
-        schedule.draw_limits(100_000, None);
+        schedule.allow_postponing(40_000_000, compression);
+        schedule
+    }
 
+    /// Returns the length of the log, in transactions, at which postponing ends.
+    fn postponed_txns(seed: u64, record_bytes: u64, snapshot_bytes: u64) -> u64 {
+        let mut schedule = due_schedule(seed, Compression::None);
         loop {
             schedule.payload_bytes = schedule.txns * (record_bytes - RECORD_OVERHEAD_BYTES as u64);
             if schedule.postponable_txns(snapshot_bytes) == 0 {
@@ -252,6 +296,23 @@ mod tests {
     fn a_snapshot_is_postponed_until_the_log_is_as_long() {
         assert_eq!(postponed_txns(1, 200, 40_000_000), 200_000);
         assert_eq!(postponed_txns(1, 1000, 40_000_000), 50_000);
+    }
+
+    #[test]
+    fn postponing_ends_if_the_tree_shrinks_or_a_compressed_one_grows() {
+        for (compression, earlier_megabytes, megabytes, expected) in [
+            (Compression::None, 40, 36, true),
+            (Compression::None, 40, 35, false),
+            (Compression::None, 100, 90, true),
+            (Compression::None, 100, 89, false),
+            (Compression::Gz, 40, 44, true),
+            (Compression::Gz, 40, 45, false),
+        ] {
+            let mut schedule = due_schedule(1, compression);
+            assert!(schedule.postponable_txns(earlier_megabytes * 1_000_000) > 0);
+            let is_postponed = schedule.postponable_txns(megabytes * 1_000_000) > 0;
+            assert_eq!(is_postponed, expected, "{compression:?}, {megabytes} MB");
+        }
     }
 
     #[test]
