@@ -154,6 +154,11 @@ impl<T> Queue<T> {
         self.lock().is_empty()
     }
 
+    /// Returns the number of waiting items.
+    pub fn len(&self) -> usize {
+        self.lock().len()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<T>> {
         // No code that holds the lock panics, except for lack of memory.
         unpoisoned(self.items.lock())

@@ -53,6 +53,9 @@ use txn_clock::TxnClock;
 pub(crate) const MAX_REACTORS: usize = 64;
 /// A learner stops reading from the leader while more than this many bytes wait to be logged.
 const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
+/// A learner that is synchronising also stops at this many transactions, because each takes about
+/// 400 bytes of memory beyond its payload. The log after a snapshot file can have a million.
+const MAX_QUEUED_SYNC_TXNS: usize = 25_000;
 /// The thread that applies a batch may send this many replies itself, in total, instead of waking
 /// their sleeping reactors. That thread is often the transaction writer, so sending more would
 /// delay the next log fsync for longer than waking the reactors does.
@@ -596,6 +599,7 @@ impl Host for Dispatcher {
     /// learners, because they limit the outstanding requests of each client.
     fn is_log_behind(&self) -> bool {
         self.unwritten_bytes.load(Ordering::Relaxed) > MAX_UNWRITTEN_BYTES
+            || (!self.services.status.get().is_serving() && self.log.len() > MAX_QUEUED_SYNC_TXNS)
     }
 }
 
