@@ -6,6 +6,7 @@
 //! uploaded snapshot, and then starts a new server instance in the same process.
 
 use crate::disk::locks::LockingDisk;
+use crate::disk::snapshots::estimate_snapshot_bytes;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::clock::BusyInstant;
@@ -214,7 +215,11 @@ fn load(
         at: BusyInstant::now(),
     };
 
-    let mut replayed = ReplayStats { logs: opened.log.log_count(), ..ReplayStats::default() };
+    let mut replayed = ReplayStats {
+        logs: opened.log.log_count(),
+        snapshot_bytes: Some(estimate_snapshot_bytes(&tree)),
+        ..ReplayStats::default()
+    };
     let mut mismatches = MismatchLog::default();
     let report = |mismatch| mismatches.report_replayed(mismatch);
     let count = |_, payload: &[u8]| {

@@ -47,6 +47,8 @@ const APPLIED_REPORT_INTERVAL_TXNS: i64 = 16;
 pub struct ReplayStats {
     pub txns: u64,
     pub bytes: u64,
+    /// The estimated size of the snapshot on which they were replayed, before compression.
+    pub snapshot_bytes: Option<u64>,
     /// The number of log files that were read.
     pub logs: usize,
     /// After the replay, the tree's digest did not match the digest that was logged with the last

@@ -108,7 +108,8 @@ options! {
     /// A learner catches up from the transaction log, without a snapshot, if the part that it needs
     /// is at most this fraction of the newest snapshot's size. A negative value means never. If
     /// unset or 0, the limit is the size of the newest snapshot, or 16 MiB if that is more. A
-    /// postponed snapshot counts too. (ZooKeeper uses 0.33 and counts whole files.)
+    /// postponed snapshot counts too, unless it is compressed. (ZooKeeper uses 0.33 and counts
+    /// whole files.)
     "snapshotSizeFactor" => {
         scope: FileOrProperty, kind: Real { min: f64::MIN, max: f64::MAX },
         status: EnsembleOnly(Set(|m, v| {

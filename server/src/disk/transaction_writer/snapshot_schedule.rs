@@ -158,7 +158,7 @@ impl SnapshotSchedule {
 
 impl TransactionWriter {
     pub(super) fn first_snapshot_schedule(&mut self) -> SnapshotSchedule {
-        let ReplayStats { txns, bytes, .. } = self.replayed;
+        let ReplayStats { txns, bytes, snapshot_bytes, .. } = self.replayed;
         let log_bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let config = &self.dispatcher.services.config;
         let mut schedule = SnapshotSchedule {
@@ -173,7 +173,7 @@ impl TransactionWriter {
             rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
         schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
-        self.allow_postponing(&mut schedule);
+        self.allow_postponing(&mut schedule, snapshot_bytes);
         schedule
     }
 
@@ -217,11 +217,13 @@ impl TransactionWriter {
             schedule.rollback = RollbackSnapshot::NotNeeded;
         }
         schedule.skipped_txns = 0;
-        self.allow_postponing(schedule);
+        self.allow_postponing(schedule, None);
     }
 
-    fn allow_postponing(&self, schedule: &mut SnapshotSchedule) {
-        let snapshot_bytes = estimate_snapshot_bytes(&self.dispatcher.tree());
+    /// Without `snapshot_bytes`, the last snapshot is of the current tree.
+    fn allow_postponing(&self, schedule: &mut SnapshotSchedule, snapshot_bytes: Option<u64>) {
+        let snapshot_bytes =
+            snapshot_bytes.unwrap_or_else(|| estimate_snapshot_bytes(&self.dispatcher.tree()));
         schedule.allow_postponing(snapshot_bytes, self.dispatcher.services.config.compression());
     }
 
