@@ -17,7 +17,10 @@ impl Cluster {
         let names_lost_snapshots = message.starts_with("No snapshot found, but there are log")
             && state.replaced_files.iter().any(|name| name.starts_with("snapshot."));
         // It knows a log that is missing between two others by the zxids around the gap.
-        let names_lost_log = state.replaced_files.iter().any(|name| names_gap_at(message, name));
+        let files = file_faults::read_files(&state.disk);
+        let is_gone = |name: &&String| files.iter().all(|(present, _)| present != *name);
+        let names_lost_log =
+            state.replaced_files.iter().filter(is_gone).any(|name| names_gap_at(message, name));
         let names_other_file =
             names_lost_snapshots || names_lost_log || names_any(&state.replaced_files);
 
