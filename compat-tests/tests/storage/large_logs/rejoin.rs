@@ -108,3 +108,31 @@ fn a_follower_rejoins_within_the_sizing_rule() {
     assert!(preflight.status.code().is_some() && report.contains(" nodes, "), "{report}");
     Client::connect(ensemble.address(follower)).sync();
 }
+
+/// No leader is established in that election, so it sends a snapshot file and the log after it.
+#[test]
+#[ignore = "part of the release check"]
+fn an_empty_follower_joins_within_the_sizing_rule_after_all_members_crashed() {
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
+        .with_sample_config_timeouts()
+        .line("snapCount", "100000000");
+    let mut ensemble = Ensemble::new("empty-follower", &plan);
+    let positions = ensemble.log_positions();
+    ensemble.start_with_leader(2);
+    ensemble.wait_for_log(2, &positions, "The new leader needs no snapshot");
+    ensemble.kill(0);
+
+    let mut client = Client::connect(ensemble.address(2));
+    let writes: Vec<_> = (0..1000).map(|_| request::set_data("/", None, -1)).collect();
+    for _ in 0..1000 {
+        client.call_all_ok(&writes);
+    }
+    ensemble.kill(2);
+    ensemble.kill(1);
+
+    ensemble.remove_data(0);
+    ensemble.start_all();
+    Client::connect(ensemble.address(0)).sync();
+    let peak = memory(ensemble.members[0].server.process_id(), "VmHWM:");
+    assert!(peak <= limit_by_rule(&ensemble, 0), "{peak} bytes");
+}
