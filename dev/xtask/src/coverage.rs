@@ -33,7 +33,7 @@ const MEASURED: &[&str] = &[
     "crates/zab/src/",
     "crates/store/src/",
     "crates/ledger/src/",
-    "crates/replica/src/front/",
+    "crates/replica/src/front",
     "crates/replica/src/execution/read.rs",
     "crates/replica/src/execution/inbox.rs",
     "crates/replica/src/limits.rs",
