@@ -17,8 +17,8 @@ use std::time::Duration;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 use crate::c_library::{Implementation, Program, Threading, command_with_library, compile};
-use crate::subject::{target_directory, workspace};
-use crate::tools::jdk_command;
+use crate::jdk::jdk_command;
+use crate::paths::{target_directory, workspace};
 
 /// A client program in a process of its own.
 pub struct BackgroundClient {

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use oxkeeper_testkit::{ChildGuard, Wait};
 
-use crate::subject::{TemporaryDirectory, workspace};
-use crate::tools::LOCALE;
+use crate::jdk::LOCALE;
+use crate::paths::workspace;
+use crate::subject::TemporaryDirectory;
 
 /// With threads or without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

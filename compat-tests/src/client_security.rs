@@ -10,18 +10,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::connection::Connection;
-use crate::subject::{
-    Options, Server, Subject, TemporaryDirectory, class_path, free_port, target_directory,
-    workspace,
-};
+use crate::paths::{target_directory, workspace};
+use crate::subject::tls::{key_store_path, with_tls};
+use crate::subject::{Options, Server, Subject, TemporaryDirectory, class_path, free_port};
 use crate::wire::{Reader, Request, Writer, op, request};
 use oxkeeper_sasl::{DigestInitiator, Initiator, InitiatorStep, Service};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
-
-/// A file among the key stores of the crate `keystore`.
-pub fn key_store_path(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
-}
 
 /// The users of the servers' JAAS file.
 pub const JAAS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \
@@ -40,18 +34,6 @@ fn is_listening(port: u16) -> bool {
                 && fields.nth(1) == Some(LISTEN)
         })
     })
-}
-
-/// Options with certificates, for a Java server, too. The port is that for TLS.
-pub fn with_tls(options: Options, port: u16) -> Options {
-    options
-        .line("secureClientPort", &port.to_string())
-        .line("ssl.keyStore.location", &key_store_path("server.pem"))
-        .line("ssl.trustStore.location", &key_store_path("ca.pem"))
-        .property(
-            "zookeeper.serverCnxnFactory",
-            "org.apache.zookeeper.server.NettyServerCnxnFactory",
-        )
 }
 
 /// Options by which clients authenticate with DIGEST-MD5. The file must be written to the server's

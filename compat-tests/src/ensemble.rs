@@ -20,9 +20,8 @@ pub use self::logs::{
 };
 pub use self::plan::{MemberHosts, Plan};
 pub use self::trees::{Tree, difference, read_tree};
-use crate::subject::{
-    Server, Subject, TemporaryDirectory, copy_directory, four_letter, target_directory,
-};
+use crate::paths::target_directory;
+use crate::subject::{Server, Subject, TemporaryDirectory, copy_directory, four_letter};
 
 /// A wait whose probes query servers: a Java server that starts answers slowly if it is asked
 /// often.

@@ -12,9 +12,8 @@ use std::process::Command;
 use oxkeeper_testkit::manual::Page;
 
 use crate::ensemble::Ensemble;
-use crate::subject::{
-    Subject, TemporaryDirectory, class_path, four_letter, oxkeeper_binary, workspace,
-};
+use crate::paths::workspace;
+use crate::subject::{Subject, TemporaryDirectory, class_path, four_letter, oxkeeper_binary};
 use crate::tools::{Outcome, run};
 
 /// Headings of the guide.

@@ -7,9 +7,10 @@ use std::path::Path;
 use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, EPOCH_RECORD, TEMPORARY_PREFIX};
 
+use crate::assertions::assert_present;
 use crate::ensemble::{Ensemble, Plan};
 use crate::subject::Subject;
-use crate::writer::{SequentialWriter, assert_present};
+use crate::writer::SequentialWriter;
 
 /// The servers that run. The third is stopped, so that no intact server can help them.
 const QUORUM: [usize; 2] = [0, 1];

@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod assertions;
 pub mod background;
 pub mod c_library;
 mod cases;
@@ -28,11 +29,13 @@ pub mod guide;
 pub mod hadoop_guide;
 pub mod http;
 pub mod interrupted_election;
+pub mod jdk;
 pub mod kdc;
 pub mod load;
 pub mod mask;
 pub mod network;
 pub mod once_map;
+pub mod paths;
 pub mod porcupine;
 pub mod quorum_security;
 pub mod random;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::consistency::SyncGuarantee;
+use crate::paths::{target_directory, workspace};
 use crate::recorded_load::{Action, Event, History, Op, Outcome, Stat};
-use crate::subject::{target_directory, workspace};
 use crate::tools;
 
 /// Describes each register whose history is not linearizable. No request spans two registers, so

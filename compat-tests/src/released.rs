@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use oxkeeper_testkit::released;
 pub use oxkeeper_testkit::released::{PREVIOUS_VERSION, run_ok};
 
-use crate::subject::{target_directory, workspace};
+use crate::paths::{target_directory, workspace};
 
 /// Calls [`released::build`] for this workspace.
 pub fn build(version: &str, commit: &str) -> PathBuf {

@@ -6,11 +6,10 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::client_security::with_tls;
-use crate::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, jars, target_directory,
-};
-use crate::tools::jdk_command;
+use crate::jdk::jdk_command;
+use crate::paths::target_directory;
+use crate::subject::tls::with_tls;
+use crate::subject::{Options, Server, Subject, TemporaryDirectory, free_port, jars};
 
 const RECORD: &str = "-XX:DumpLoadedClassList=";
 

@@ -2,6 +2,8 @@
 //! Each is started as its users start it, in a temporary directory on a free loopback port, and
 //! killed when the value is dropped.
 
+pub mod tls;
+
 use std::fmt;
 use std::fs;
 use std::io;
@@ -15,7 +17,8 @@ use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{self, Process, Signal};
 pub use oxkeeper_testkit::launcher::{applied_zxid, four_letter, serves};
 
-use crate::tools::LOCALE;
+use crate::jdk::LOCALE;
+use crate::paths::{target_directory, workspace};
 use crate::waking_main;
 
 /// Which server to run.
@@ -116,19 +119,6 @@ impl Options {
 /// `super:` + base64(SHA-1("super:secret")): the digest of the super user that tests authenticate
 /// as.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-
-/// The workspace's root directory.
-pub fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("compat-tests lies in the workspace")
-        .to_owned()
-}
-
-/// Cargo's target directory: `CARGO_TARGET_DIR` or `target`.
-pub fn target_directory() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
-}
 
 /// The `oxkeeper` binary; `OXKEEPER_BIN` overrides it.
 pub fn oxkeeper_binary() -> PathBuf {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 
+use crate::jdk::{LOCALE, jdk_command};
 use crate::released::run_ok;
 use crate::shared_classes;
 use crate::subject::{Subject, class_path, oxkeeper_binary};
@@ -16,17 +17,6 @@ pub struct Outcome {
     pub code: Option<i32>,
     pub output: String,
     pub errors: String,
-}
-
-/// The locale of the programs that tests compare. Without one, a JVM encodes file names in ASCII,
-/// and before Java 18 also passwords and its output.
-pub const LOCALE: (&str, &str) = ("LC_ALL", "C.UTF-8");
-
-/// Returns a program of the JDK, such as `java` or `javac`, in the tests' [`LOCALE`].
-pub fn jdk_command(program: &str) -> Command {
-    let mut command = Command::new(program);
-    command.envs([LOCALE]);
-    command
 }
 
 /// Returns a JVM that is tuned for a short life, and for the classes of this release. The caller

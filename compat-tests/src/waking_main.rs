@@ -5,8 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::subject::{Subject, jars, target_directory, workspace};
-use crate::tools::jdk_command;
+use crate::jdk::jdk_command;
+use crate::paths::{target_directory, workspace};
+use crate::subject::{Subject, jars};
 
 pub(crate) const CLASS: &str = "WakingMain";
 

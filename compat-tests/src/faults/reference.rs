@@ -10,8 +10,9 @@ use std::path::PathBuf;
 
 use super::sample::{Key, Sample};
 use super::scenarios::Scenario;
+use crate::paths::workspace;
 use crate::released::PREVIOUS_VERSION;
-use crate::subject::{Subject, workspace};
+use crate::subject::Subject;
 
 const HEADER: &str = "# Written by `cargo xtask faults --record`. Each line is one run.\n";
 

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::measures::Measures;
 use super::run::Run;
 use super::scenarios::Scenario;
-use crate::subject::{Subject, target_directory};
+use crate::paths::target_directory;
+use crate::subject::Subject;
 
 const EVENTS: &str = "events.log";
 /// The last line of a complete run.

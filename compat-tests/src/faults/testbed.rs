@@ -11,8 +11,9 @@ use super::topology::Topology;
 use crate::background::BackgroundClient;
 use crate::ensemble::{Ensemble, Plan};
 use crate::network::{Link, Network};
+use crate::paths::workspace;
 use crate::quorum_security::{QuorumSecurity, Secrets};
-use crate::subject::{Subject, four_letter, workspace};
+use crate::subject::{Subject, four_letter};
 use crate::tools;
 
 const QUORUM_PORT: u16 = 2888;

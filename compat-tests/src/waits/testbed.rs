@@ -13,8 +13,9 @@ use super::rows::{Feature, Role, Setup};
 use crate::client::Client;
 use crate::ensemble::{Ensemble, Mode, Plan};
 use crate::network::Network;
+use crate::paths::{target_directory, workspace};
 use crate::quorum_security::{QuorumSecurity, Secrets};
-use crate::subject::{Subject, TemporaryDirectory, target_directory, workspace};
+use crate::subject::{Subject, TemporaryDirectory};
 
 pub(super) const SESSION_TIMEOUT_MS: i32 = 30_000;
 /// Relative to the directory in which a server runs.

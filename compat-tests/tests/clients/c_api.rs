@@ -12,7 +12,8 @@ use oxkeeper_compat_tests::c_library::{
     tsan_command, under_valgrind,
 };
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 
 /// Time limit of a program that takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -10,7 +10,8 @@ use std::time::Duration;
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, archive, binding_source, command_with_library, output, output_within,
 };
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::is_soak;
 
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -9,9 +9,10 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Program, Threading, command_with_library, compile, compile_static, cyrus_flags,
     output_within,
 };
-use oxkeeper_compat_tests::client_security::{SecureServer, key_store_path};
+use oxkeeper_compat_tests::client_security::SecureServer;
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::subject::tls::key_store_path;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 const TLS: &str = "tls=1 tls_ca_file=ca.pem tls_cert_file=client.pem";

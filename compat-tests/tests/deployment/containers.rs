@@ -22,9 +22,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{
-    TemporaryDirectory, free_port, oxkeeper_binary, target_directory, workspace,
-};
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// User of the image's server.

@@ -8,13 +8,14 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
-use oxkeeper_compat_tests::guide::{self, Deployment, Machine};
-use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
-use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::guide::{Deployment, Machine};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::Subject::Oxkeeper;
+use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
+use oxkeeper_compat_tests::{cases, guide};
 
 const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
 

@@ -8,6 +8,7 @@ mod requests;
 
 use std::time::Duration;
 
+use oxkeeper_compat_tests::assertions::{assert_consistent, assert_present};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{
@@ -23,8 +24,7 @@ use oxkeeper_compat_tests::subject::Subject::{Old, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
-    DivergedWrites, SequentialWriter, assert_consistent, assert_present,
-    kill_leader_with_uncommitted_writes,
+    DivergedWrites, SequentialWriter, kill_leader_with_uncommitted_writes,
 };
 use requests::{
     close_large_session, create_container, write_containers, write_create2, write_with_3_4_requests,

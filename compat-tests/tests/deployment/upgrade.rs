@@ -9,17 +9,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use oxkeeper_compat_tests::assertions::assert_consistent;
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
-use oxkeeper_compat_tests::interrupted_election;
 use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::released::{self, PREVIOUS_VERSION, run_ok};
+use oxkeeper_compat_tests::released::{PREVIOUS_VERSION, run_ok};
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::tools::run;
-use oxkeeper_compat_tests::writer::assert_consistent;
+use oxkeeper_compat_tests::{interrupted_election, released};
 use oxkeeper_driver::client::{CreateMode, State};
 use oxkeeper_driver::{Acl, Builder, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;

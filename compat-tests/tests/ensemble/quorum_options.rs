@@ -8,6 +8,9 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 
+use oxkeeper_compat_tests::assertions::{
+    assert_consistent, assert_consistent_among, assert_present,
+};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::{Client, Reply};
 use oxkeeper_compat_tests::connection::{ConnectRequest, Connection, ReceiveError};
@@ -15,15 +18,12 @@ use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, MemberHosts, Mode, POLL, Plan, Synchronisation, server_under_test,
 };
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::recorded_load::lost_writes_on_server;
 use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, four_letter, free_port, workspace,
-};
+use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, four_letter, free_port};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
-use oxkeeper_compat_tests::writer::{
-    SequentialWriter, assert_consistent, assert_consistent_among, assert_present,
-};
+use oxkeeper_compat_tests::writer::SequentialWriter;
 use oxkeeper_testkit::TIMEOUT;
 use serde_json::Value;
 

@@ -8,9 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, workspace,
-};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_monitor::health::Kind;
 use oxkeeper_testkit::{ChildGuard, Wait};
 

@@ -7,11 +7,10 @@
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::is_added_metric;
+use oxkeeper_compat_tests::jdk::jdk_command;
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
 use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, four_letter, free_port, target_directory, workspace,
-};
-use oxkeeper_compat_tests::tools::jdk_command;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter, free_port};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use std::collections::{BTreeMap, BTreeSet};

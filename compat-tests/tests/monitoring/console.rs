@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, workspace,
-};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_compat_tests::wire::{acl, op, request};
 use oxkeeper_testkit::SetOnDrop;
 

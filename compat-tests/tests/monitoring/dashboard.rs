@@ -8,8 +8,9 @@ use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_testkit::ChildGuard;
 

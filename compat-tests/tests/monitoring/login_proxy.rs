@@ -7,9 +7,9 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, target_directory,
-    workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_testkit::launcher::parse_settings;

@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::small_disk::{FileSystem, SmallDisk};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
-    workspace,
 };
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::ChildGuard;

@@ -112,7 +112,7 @@ fn options(subject: Subject) -> Options {
         Subject::Oxkeeper => options,
         // This has priority over the configuration in the class path.
         _ => {
-            let file = oxkeeper_compat_tests::subject::workspace()
+            let file = oxkeeper_compat_tests::paths::workspace()
                 .join("compat-tests/java/logback-audit.xml");
             options.property("logback.configurationFile", &file.display().to_string())
         }

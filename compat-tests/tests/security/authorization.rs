@@ -5,14 +5,13 @@ use std::fs;
 use std::process::Command;
 
 use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
-    workspace,
 };
-use oxkeeper_compat_tests::tools;
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, request};
+use oxkeeper_compat_tests::{http, tools};
 use serde_json::{Value, json};
 
 /// Starts a server, and connects `owner`, who has logged in, and `stranger`.

@@ -9,8 +9,9 @@ use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::{cases, http, reload};

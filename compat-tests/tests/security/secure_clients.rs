@@ -10,15 +10,17 @@ use std::process::Stdio;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security::{
-    JAAS, SecureServer, Tunnel, authenticate_with_sasl, identities, key_store_path, output,
-    sasl_request, send_and_read_to_end, with_sasl_users, with_tls,
+    JAAS, SecureServer, Tunnel, authenticate_with_sasl, identities, output, sasl_request,
+    send_and_read_to_end, with_sasl_users,
 };
 use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::http::get;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::subject::tls::{key_store_path, with_tls};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port, workspace,
+    Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port,
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, acl, op, request};

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 
 /// Time limit of a program.

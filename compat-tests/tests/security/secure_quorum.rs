@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
+use oxkeeper_compat_tests::assertions::{assert_consistent, assert_present};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, Connection};
@@ -17,9 +18,7 @@ use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::reload::{EXIT_INVALID, reload, try_reload};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::writer::{
-    DivergedWrites, assert_consistent, assert_present, kill_leader_with_uncommitted_writes,
-};
+use oxkeeper_compat_tests::writer::{DivergedWrites, kill_leader_with_uncommitted_writes};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.

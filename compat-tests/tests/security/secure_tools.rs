@@ -7,8 +7,9 @@ use std::process::Command;
 use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading, output_within};
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::kdc::Kdc;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_testkit::TIMEOUT;
 

@@ -9,9 +9,9 @@ use oxkeeper_compat_tests::directory::{
     ENSEMBLE_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
 };
 use oxkeeper_compat_tests::ensemble::read_tree;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_binary,
-    workspace,
 };
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::wire::request;

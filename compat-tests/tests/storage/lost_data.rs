@@ -2,10 +2,11 @@
 //! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
 //! the rules.
 
+use oxkeeper_compat_tests::assertions::assert_present;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
+use oxkeeper_compat_tests::writer::SequentialWriter;
 use oxkeeper_compat_tests::{cases, interrupted_election, reload};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::collections::BTreeSet;

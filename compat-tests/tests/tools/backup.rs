@@ -12,8 +12,9 @@ use std::process::Command;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::request;

@@ -23,10 +23,12 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::jdk::{LOCALE, jdk_command};
+use oxkeeper_compat_tests::paths::workspace;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary, workspace,
+    Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::{LOCALE, jdk_command, short_lived_java};
+use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.

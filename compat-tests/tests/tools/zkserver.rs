@@ -12,9 +12,9 @@ use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_binary, serves,
-    target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_oxkeeper};
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak, wait_until};

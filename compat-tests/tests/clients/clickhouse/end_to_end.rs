@@ -5,10 +5,9 @@ use crate::clickhouse::OPTION;
 use crate::clickhouse::extensions::{TextReplies as _, connect_plain, exists};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::{
-    Options, Server, TemporaryDirectory, four_letter, target_directory, workspace,
-};
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::subject::Subject::{Java39, Oxkeeper};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{acl, request};
 use oxkeeper_testkit::ChildGuard;
 use std::fs::{self, File};

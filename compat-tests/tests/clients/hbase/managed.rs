@@ -8,7 +8,8 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::guide::{Deployment, Machine, WAIT_FOR_MEMBERS};
 use oxkeeper_compat_tests::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::subject::{Subject, four_letter, free_port, workspace};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::{Subject, four_letter, free_port};
 
 use super::cluster::{Cluster, Settings, settings};
 use super::secured::ephemerals;

@@ -9,9 +9,8 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::guide::{Deployment, Machine, WAIT_FOR_MEMBERS, recommended_settings};
 use oxkeeper_compat_tests::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
 use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::subject::{
-    OldRelease, Subject, class_path, target_directory, workspace,
-};
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::subject::{OldRelease, Subject, class_path};
 
 use super::assert_session_and_writes_survived;
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, command_with_library, compile, output, output_within,
 };
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::ChildGuard;
 
 use super::{

@@ -4,7 +4,8 @@
 use std::process::Command;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::paths::workspace;
+use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use oxkeeper_compat_tests::tools::run;
 
 /// Enters a disposable overlay of this machine, with an empty package database.

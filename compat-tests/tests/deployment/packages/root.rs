@@ -7,7 +7,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, target_directory};
+use oxkeeper_compat_tests::paths::target_directory;
+use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_testkit::Wait;
 

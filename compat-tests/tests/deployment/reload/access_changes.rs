@@ -18,7 +18,8 @@ use crate::reload::sessions::{
     connect, connect_with_digest, connect_with_sasl, is_connected, receive_unless_closed,
 };
 use crate::reload::{Standalone, configure};
-use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, identities, with_tls};
+use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, identities};
+use oxkeeper_compat_tests::subject::tls::with_tls;
 
 const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
 

@@ -2,10 +2,11 @@
 //! problem by following the advice of the health check.
 
 use super::*;
+use oxkeeper_compat_tests::assertions::assert_present;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::copy_directory;
 use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
+use oxkeeper_compat_tests::writer::SequentialWriter;
 use std::fs;
 
 const VOTE_WAITS: &str = "this server's vote does not count";

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, target_directory, workspace};
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory};
 use oxkeeper_compat_tests::tools::run;
 
 use super::KerberosFixture;

@@ -8,12 +8,14 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, command_with_library, install_prefix,
 };
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::jdk::jdk_command;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, target_directory, workspace};
-use oxkeeper_compat_tests::tools::jdk_command;
+use oxkeeper_compat_tests::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 
 use super::BOTH;
-use oxkeeper_compat_tests::client_security::{SecureServer, key_store_path, output};
+use oxkeeper_compat_tests::client_security::{SecureServer, output};
+use oxkeeper_compat_tests::subject::tls::key_store_path;
 
 const CERTIFICATE: &str = "x509:CN=client,O=Acme,C=DE";
 /// The sources of a Java program below `clients`, and its libraries below the target directory.
