@@ -10,7 +10,7 @@ const (
 	badVersion = -103
 )
 
-// event is one request with its reply, as compat-tests/src/porcupine.rs encodes it.
+// event is one request with its reply, as compat-tests/src/checkers/consistency/porcupine.rs encodes it.
 type event struct {
 	Call, Return int64 // nanoseconds
 	Ops          []op  // none for a read, several for a multi

@@ -1,5 +1,8 @@
 //! Runs seeded operator drills, and counts their results. See `docs/internals/drills.md`.
 
+pub mod guide;
+pub mod hadoop_guide;
+pub mod interrupted_election;
 pub mod workload;
 
 use std::path::Path;
@@ -10,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::{TemporaryDirectory, seed};
 
-use crate::released::run_ok;
-use crate::subject::oxkeeper_binary;
+use crate::servers::subject::oxkeeper_binary;
+use crate::support::released::run_ok;
 
 /// Runs a seed on a binary. Returns the number of acknowledged writes, or a report of the failure.
 pub type Drill = fn(u64, &Path) -> Result<usize, String>;

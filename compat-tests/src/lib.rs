@@ -1,55 +1,27 @@
 //! The black box: runs the same behaviour tests against Apache ZooKeeper and Oxkeeper.
 //!
-//! The reference is a running Apache ZooKeeper 3.9.6; no recorded transcript is used. A test sends
-//! both servers the same raw bytes (`wire`, `connection`), renders the replies as a transcript
-//! (`script_runner`), masks the values listed in `mask`, and compares. `scripts` has the
-//! hand-written cases, `random` the generated ones, `directory` the data directories. Tests that
-//! check single replies use `client`.
+//! The reference is a running Apache ZooKeeper 3.9.6; no recorded transcript is used.
 //!
-//! Ensembles mix ZooKeeper and Oxkeeper: `ensemble` starts, stops and replaces members,
-//! `recorded_load` runs a load and records every reply, `consistency` checks the recorded history
-//! with `porcupine`, and `network` cuts links between members.
+//! Each module uses only those above it in this list, which a test enforces:
+//!
+//! - [`support`]: paths, the JDK, earlier releases and parameterised tests.
+//! - [`clients`]: an independent codec, connections, HTTP and programs for the C library.
+//! - [`servers`]: single servers, mixed ensembles, their security and their tools.
+//! - [`environment`]: networks that can be cut, and disks that are small, slow or failing.
+//! - [`loads`]: clients that keep working while a test disturbs the servers.
+//! - [`checkers`]: consistency of a recorded history, and of the trees after it.
+//! - [`comparisons`]: scripts, random requests and data directories that two servers treat alike.
+//! - [`drills`]: what operators do, at random or by following the guides.
+//! - [`measurements`]: the fault matrix, and the counts of round trips and fsyncs.
 
 #![forbid(unsafe_code)]
 
-pub mod assertions;
-pub mod background;
-pub mod c_library;
-mod cases;
-pub mod client;
-pub mod client_security;
-pub mod connection;
-pub mod consistency;
-pub mod directory;
+pub mod checkers;
+pub mod clients;
+pub mod comparisons;
 pub mod drills;
-pub mod ensemble;
-pub mod faults;
-pub mod four_letter;
-pub mod guide;
-pub mod hadoop_guide;
-pub mod http;
-pub mod interrupted_election;
-pub mod jdk;
-pub mod kdc;
-pub mod load;
-pub mod mask;
-pub mod network;
-pub mod once_map;
-pub mod paths;
-pub mod porcupine;
-pub mod quorum_security;
-pub mod random;
-pub mod recorded_load;
-pub mod released;
-pub mod reload;
-pub mod script_runner;
-pub mod scripts;
-mod shared_classes;
-pub mod small_disk;
-pub mod strace;
-pub mod subject;
-pub mod tools;
-pub mod waits;
-mod waking_main;
-pub mod wire;
-pub mod writer;
+pub mod environment;
+pub mod loads;
+pub mod measurements;
+pub mod servers;
+pub mod support;

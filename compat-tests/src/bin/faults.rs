@@ -11,15 +11,15 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use clap::{arg, value_parser};
-use oxkeeper_compat_tests::faults::check::Check;
-use oxkeeper_compat_tests::faults::comparison::Verdict;
-use oxkeeper_compat_tests::faults::reference::{Reference, Values};
-use oxkeeper_compat_tests::faults::report;
-use oxkeeper_compat_tests::faults::results::{self, Results};
-use oxkeeper_compat_tests::faults::sample::Sample;
-use oxkeeper_compat_tests::faults::scenarios::{self, Scenario};
-use oxkeeper_compat_tests::released::{PREVIOUS_VERSION, run_ok};
-use oxkeeper_compat_tests::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::measurements::faults::check::Check;
+use oxkeeper_compat_tests::measurements::faults::comparison::Verdict;
+use oxkeeper_compat_tests::measurements::faults::reference::{Reference, Values};
+use oxkeeper_compat_tests::measurements::faults::results::Results;
+use oxkeeper_compat_tests::measurements::faults::sample::Sample;
+use oxkeeper_compat_tests::measurements::faults::scenarios::Scenario;
+use oxkeeper_compat_tests::measurements::faults::{report, results, scenarios};
+use oxkeeper_compat_tests::servers::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::support::released::{PREVIOUS_VERSION, run_ok};
 
 struct Options {
     scenarios: Vec<Scenario>,

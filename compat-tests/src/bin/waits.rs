@@ -10,14 +10,14 @@ use std::sync::mpsc::{Sender, channel};
 use std::{fs, panic, thread};
 
 use clap::arg;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::released::run_ok;
-use oxkeeper_compat_tests::subject::oxkeeper_binary;
-use oxkeeper_compat_tests::waits::count::Waits;
-use oxkeeper_compat_tests::waits::rows::Row;
-use oxkeeper_compat_tests::waits::testbed::Testbed;
-use oxkeeper_compat_tests::waits::verdict::Comparison;
-use oxkeeper_compat_tests::waits::{report, rows};
+use oxkeeper_compat_tests::measurements::waits::count::Waits;
+use oxkeeper_compat_tests::measurements::waits::rows::Row;
+use oxkeeper_compat_tests::measurements::waits::testbed::Testbed;
+use oxkeeper_compat_tests::measurements::waits::verdict::Comparison;
+use oxkeeper_compat_tests::measurements::waits::{report, rows};
+use oxkeeper_compat_tests::servers::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::support::paths::workspace;
+use oxkeeper_compat_tests::support::released::run_ok;
 
 const ZOOKEEPER: &str = "ZooKeeper";
 const OXKEEPER: &str = "Oxkeeper";

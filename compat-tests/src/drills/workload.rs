@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::client::{Client, Reply};
-use crate::connection::ConnectRequest;
-use crate::wire::{Request, op, request};
+use crate::clients::client::{Client, Reply};
+use crate::clients::connection::ConnectRequest;
+use crate::clients::wire::{Request, op, request};
 
 /// Writes are numbered in the order in which they are sent.
 pub type Writes = BTreeSet<u64>;

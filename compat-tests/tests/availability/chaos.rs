@@ -10,15 +10,19 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, server_under_test};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_on_server};
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::checkers::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::clients::client::{Client, Reply};
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::loads::recorded_load::{
+    LoadOptions, RecordedLoad, lost_writes_on_server,
+};
+use oxkeeper_compat_tests::servers::ensemble::{
+    Ensemble, LogPositions, POLL, Plan, server_under_test,
+};
+use oxkeeper_compat_tests::servers::subject::Subject;
 use oxkeeper_testkit::{Rng, Wait};
 
 fn plan() -> Plan {
@@ -87,7 +91,9 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
     let unknown = history
         .events
         .iter()
-        .filter(|event| event.outcome == oxkeeper_compat_tests::recorded_load::Outcome::Unknown)
+        .filter(|event| {
+            event.outcome == oxkeeper_compat_tests::loads::recorded_load::Outcome::Unknown
+        })
         .count();
     println!(
         "  {} writes acknowledged, {unknown} without a reply, {} requests, {nodes} nodes",

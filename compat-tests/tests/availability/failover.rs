@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::c_library::Implementation;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::{Client, Session};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
-use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::c_library::Implementation;
+use oxkeeper_compat_tests::clients::client::{Client, Session};
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, read_tree};
+use oxkeeper_compat_tests::servers::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_testkit::wait_until;
 
 /// The clients of this test send no pings, so their sessions must outlive it.

@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
-use oxkeeper_compat_tests::assertions::{assert_consistent, assert_consistent_among};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::subject::Subject::{Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::writer::SequentialWriter;
+use oxkeeper_compat_tests::checkers::assertions::{assert_consistent, assert_consistent_among};
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, LogPositions, Mode, Plan};
+use oxkeeper_compat_tests::servers::subject::Subject::{Java39, Oxkeeper};
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
 use oxkeeper_testkit::Wait;
 
 fn plan(voters: &[Subject]) -> Plan {

@@ -2,10 +2,10 @@
 //! session timeouts that are long enough for a busy machine.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::faults::measures::{Measure, Measures};
-use oxkeeper_compat_tests::faults::run::Run;
-use oxkeeper_compat_tests::faults::scenarios::{self, BYSTANDER, FOLLOWER, LEADER};
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::measurements::faults::measures::{Measure, Measures};
+use oxkeeper_compat_tests::measurements::faults::run::Run;
+use oxkeeper_compat_tests::measurements::faults::scenarios::{self, BYSTANDER, FOLLOWER, LEADER};
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
 
 const MIN_TIMEOUT_MS: u64 = 30_000;
 

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, server_under_test};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::tools::raise_open_file_limit;
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_compat_tests::clients::client::{Client, Reply};
+use oxkeeper_compat_tests::clients::connection::ReceiveError;
+use oxkeeper_compat_tests::clients::wire::{Request, op, request};
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, POLL, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
+use oxkeeper_compat_tests::servers::tools::raise_open_file_limit;
 use oxkeeper_testkit::Wait;
 
 const FOLLOWER: usize = 0;

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use oxkeeper_compat_tests::assertions::assert_consistent;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
+use oxkeeper_compat_tests::checkers::assertions::assert_consistent;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_testkit::is_soak;
 
 /// With equal histories the highest id wins, so the last two voters lead in turn.

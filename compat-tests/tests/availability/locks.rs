@@ -11,14 +11,14 @@ mod single_holder_in_every_partition;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{ConnectRequest, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, Connection};
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, POLL, Plan};
+use oxkeeper_compat_tests::servers::subject::Subject;
 
 use Partition::{Isolated, Minority, Uplink};
 use Role::{Follower, Leader, Master, Observer};

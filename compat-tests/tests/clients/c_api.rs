@@ -6,14 +6,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, archive, command_with_library, compile,
     compile_with_thread_sanitizer, cyrus_flags, install_prefix, output, output_within,
     tsan_command, under_valgrind,
 };
-use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::support::paths::workspace;
 
 /// Time limit of a program that takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, archive, binding_source, command_with_library, output, output_within,
 };
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::is_soak;
 
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, command_with_library, compile, output_within,
     tsan_command_with_installed_library, under_valgrind,
 };

@@ -3,11 +3,11 @@
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, command_with_library, compile, compile_static, output,
     output_within, tsan_command_with_installed_library, under_valgrind,
 };
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
 
 /// Less than the program's session timeout, so that an expiry cannot pass for a close.
 const TIMEOUT: Duration = Duration::from_secs(55);

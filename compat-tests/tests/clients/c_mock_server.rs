@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
     output, output_within, tsan_command, under_valgrind,
 };
-use oxkeeper_compat_tests::cases;
 use oxkeeper_testkit::{Rng, is_soak};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -5,14 +5,14 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Program, Threading, command_with_library, compile, compile_static, cyrus_flags,
     output_within,
 };
-use oxkeeper_compat_tests::client_security::SecureServer;
-use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::subject::tls::key_store_path;
+use oxkeeper_compat_tests::servers::client_security::SecureServer;
+use oxkeeper_compat_tests::servers::kdc::Kdc;
+use oxkeeper_compat_tests::servers::subject::Subject;
+use oxkeeper_compat_tests::servers::subject::tls::key_store_path;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 const TLS: &str = "tls=1 tls_ca_file=ca.pem tls_cert_file=client.pem";

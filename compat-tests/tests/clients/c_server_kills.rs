@@ -5,11 +5,11 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
     tsan_command,
 };
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 use oxkeeper_testkit::{ChildGuard, rng};
 
 fn number(variable: &str, default: u64) -> u64 {

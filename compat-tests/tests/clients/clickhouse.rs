@@ -21,8 +21,8 @@ mod operations;
 mod operator;
 mod other_clients;
 
-use oxkeeper_compat_tests::ensemble::Plan;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::servers::ensemble::Plan;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 
 const OPTION: &str = "oxkeeper.clickhouse.enabled";
 /// The clients do not ping, and some are idle for a whole test.

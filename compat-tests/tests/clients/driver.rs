@@ -12,7 +12,7 @@ use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove,
 };
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, retry_java_startup_race};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, retry_java_startup_race};
 use oxkeeper_driver::{Acl, Builder, Error, Event, MultiOutcome, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;

@@ -14,9 +14,9 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use cluster::{Cluster, Settings, settings};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
-use oxkeeper_compat_tests::reload::reload_if_possible;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::reload::reload_if_possible;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, free_port};
 
 const ROLES: [(&str, &str); 2] = [
     ("master", "org.apache.hadoop.hbase.master.HMaster"),

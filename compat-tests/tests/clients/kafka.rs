@@ -7,11 +7,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, read_tree, server_under_test};
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::paths::target_directory;
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::ensemble::{
+    Ensemble, POLL, Plan, read_tree, server_under_test,
+};
+use oxkeeper_compat_tests::servers::subject::{Subject, TemporaryDirectory, free_port};
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::target_directory;
 use oxkeeper_testkit::ChildGuard;
 
 /// Short, so that a dead broker is detected soon.

@@ -17,11 +17,11 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::jdk::{LOCALE, jdk_command};
-use oxkeeper_compat_tests::paths::target_directory;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, class_path, retry_java_startup_race,
 };
+use oxkeeper_compat_tests::support::jdk::{LOCALE, jdk_command};
+use oxkeeper_compat_tests::support::paths::target_directory;
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
 /// Time limit of a client program.

@@ -21,9 +21,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// User of the image's server.

@@ -7,15 +7,18 @@ mod managers;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
-use oxkeeper_compat_tests::guide::{Deployment, Machine};
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::Subject::Oxkeeper;
-use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
-use oxkeeper_compat_tests::{cases, guide};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::drills::guide;
+use oxkeeper_compat_tests::drills::guide::{Deployment, Machine};
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, read_tree};
+use oxkeeper_compat_tests::servers::subject::Subject::Oxkeeper;
+use oxkeeper_compat_tests::servers::subject::{
+    OldRelease, Options, Server, Subject, TemporaryDirectory,
+};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run_oxkeeper};
+use oxkeeper_compat_tests::support::paths::workspace;
 
 const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
 

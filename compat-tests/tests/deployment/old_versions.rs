@@ -8,23 +8,25 @@ mod requests;
 
 use std::time::Duration;
 
-use oxkeeper_compat_tests::assertions::{assert_consistent, assert_present};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{
+use oxkeeper_compat_tests::checkers::assertions::{assert_consistent, assert_present};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::loads::writer::{
+    DivergedWrites, SequentialWriter, kill_leader_with_uncommitted_writes,
+};
+use oxkeeper_compat_tests::servers::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, Tree, difference, read_tree, received_synchronisations,
 };
-use oxkeeper_compat_tests::quorum_security::{QuorumSecurity, Secrets};
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::reload::reload;
-use oxkeeper_compat_tests::subject::OldRelease::{
+use oxkeeper_compat_tests::servers::quorum_security::{QuorumSecurity, Secrets};
+use oxkeeper_compat_tests::servers::reload::reload;
+use oxkeeper_compat_tests::servers::subject::OldRelease::{
     V3_4_5, V3_4_6, V3_4_14, V3_5_10, V3_6_4, V3_7_2,
 };
-use oxkeeper_compat_tests::subject::Subject::{Old, Oxkeeper};
-use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_compat_tests::writer::{
-    DivergedWrites, SequentialWriter, kill_leader_with_uncommitted_writes,
+use oxkeeper_compat_tests::servers::subject::Subject::{Old, Oxkeeper};
+use oxkeeper_compat_tests::servers::subject::{
+    OldRelease, Options, Server, Subject, TemporaryDirectory,
 };
 use requests::{
     close_large_session, create_container, write_containers, write_create2, write_with_3_4_requests,
@@ -78,7 +80,7 @@ fn start_and_catch_up(ensemble: &mut Ensemble, index: usize) -> Vec<Synchronisat
 fn health(ensemble: &Ensemble, index: usize) -> String {
     let mut address = ensemble.address(index);
     address.set_port(8080);
-    oxkeeper_compat_tests::http::get_at(address, "/api/health")
+    oxkeeper_compat_tests::clients::http::get_at(address, "/api/health")
         .map(|it| it.text())
         .unwrap_or_default()
 }

@@ -34,18 +34,19 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading};
-use oxkeeper_compat_tests::directory::dump;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::c_library;
+use oxkeeper_compat_tests::clients::c_library::{Implementation, Threading};
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::comparisons::directory::dump;
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
     oxkeeper_binary, serves,
 };
-use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::{c_library, cases};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak};
 
 use root::{DebianRoot, Network};

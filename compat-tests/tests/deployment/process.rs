@@ -7,14 +7,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::directory::dump;
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::comparisons::directory::dump;
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary, serves,
 };
-use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// A start that must fail.

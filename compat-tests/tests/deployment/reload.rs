@@ -19,16 +19,16 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::client_security;
-use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan};
-use oxkeeper_compat_tests::released;
-use oxkeeper_compat_tests::reload::{Installation, reload, try_reload};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, ConnectResponse, Connection};
+use oxkeeper_compat_tests::clients::wire::{Reader, Request, acl, op, request};
+use oxkeeper_compat_tests::servers::client_security;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Mode, Plan};
+use oxkeeper_compat_tests::servers::reload::{Installation, reload, try_reload};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
+use oxkeeper_compat_tests::support::released;
 use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
 use pause::PausedReload;
 use sessions::{

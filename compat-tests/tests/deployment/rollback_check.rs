@@ -9,11 +9,11 @@ use std::path::Path;
 use std::process::Command;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Java310, Old};
-use oxkeeper_compat_tests::subject::{
-    OldRelease, Options, Server, TemporaryDirectory, free_port, oxkeeper_binary, serves,
+use oxkeeper_compat_tests::servers::subject::Subject::{Java38, Java39, Java310, Old};
+use oxkeeper_compat_tests::servers::subject::{
+    OldRelease, Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, serves,
 };
-use oxkeeper_compat_tests::tools::{run, run_oxkeeper};
+use oxkeeper_compat_tests::servers::tools::{run, run_oxkeeper};
 use settings::{CASES, Case};
 
 /// Derives stores and JAAS files in other formats from the output of `oxkeeper certs`.

@@ -5,17 +5,21 @@
 
 use std::process::Command;
 
-use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, read_tree, server_under_test};
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_in_tree};
-use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
-use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::checkers::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad, lost_writes_in_tree};
+use oxkeeper_compat_tests::servers::ensemble::{
+    Ensemble, Mode, POLL, Plan, read_tree, server_under_test,
+};
+use oxkeeper_compat_tests::servers::subject::Subject::{Java38, Java39};
+use oxkeeper_compat_tests::servers::subject::{
+    Server, Subject, TemporaryDirectory, oxkeeper_binary,
+};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
 use oxkeeper_testkit::TIMEOUT;
 
 const CLIENT_EPHEMERALS: [&str; 2] = ["/kazoo/ephemeral", "/curator/ephemeral"];

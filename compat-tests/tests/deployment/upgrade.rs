@@ -9,17 +9,18 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::assertions::assert_consistent;
-use oxkeeper_compat_tests::ensemble::{
+use oxkeeper_compat_tests::checkers::assertions::assert_consistent;
+use oxkeeper_compat_tests::drills::interrupted_election;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::servers::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::released::{PREVIOUS_VERSION, run_ok};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::subject::{
     Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::run;
-use oxkeeper_compat_tests::{interrupted_election, released};
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::released;
+use oxkeeper_compat_tests::support::released::{PREVIOUS_VERSION, run_ok};
 use oxkeeper_driver::client::{CreateMode, State};
 use oxkeeper_driver::{Acl, Builder, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;

@@ -1,7 +1,7 @@
 //! Runs Oxkeeper's election code, without a server, against two Java servers over real sockets. It
 //! joins their leader whatever its own id, and wins with the highest id or the newest history.
 
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};

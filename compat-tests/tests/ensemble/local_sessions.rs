@@ -3,12 +3,12 @@
 //! compared with the same role in a Java ensemble.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{Subject, applied_zxid, four_letter};
-use oxkeeper_compat_tests::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::subject::Subject::Java39;
+use oxkeeper_compat_tests::servers::subject::{Subject, applied_zxid, four_letter};
 
 /// Three voters, the last of which leads, and an observer.
 type Members = [Subject; 4];

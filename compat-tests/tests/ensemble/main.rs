@@ -14,9 +14,9 @@ mod reconfig;
 mod roles;
 mod wildcard_addresses;
 
-use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::servers::ensemble::Ensemble;
+use oxkeeper_compat_tests::servers::subject::Subject;
 
 /// Starts a load on all members. With ZooKeeper members it is lighter, because it then mostly runs
 /// while JVMs start.

@@ -2,17 +2,17 @@
 //! followers under a recorded load, and DIFF, TRUNC and SNAP between each pair of implementations.
 //! The tests assert which server leads and which synchronisation ran.
 
-use oxkeeper_compat_tests::assertions::{assert_consistent, assert_present};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, read_tree, sent_synchronisations, server_under_test,
-};
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::subject::Subject::{Java38, Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::writer::{
+use oxkeeper_compat_tests::checkers::assertions::{assert_consistent, assert_present};
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::loads::writer::{
     DivergedWrites, SequentialWriter, kill_leader_with_uncommitted_writes,
 };
+use oxkeeper_compat_tests::servers::ensemble::{
+    Ensemble, Mode, Plan, Synchronisation, read_tree, sent_synchronisations, server_under_test,
+};
+use oxkeeper_compat_tests::servers::subject::Subject::{Java38, Java39, Oxkeeper};
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
 
 /// Kills a learner once its log has a write of the current epoch. Without one it may need a SNAP.
 fn kill_after_logging(ensemble: &mut Ensemble, index: usize, prefix: &'static str) {

@@ -8,22 +8,24 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use oxkeeper_compat_tests::assertions::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::checkers::assertions::{
     assert_consistent, assert_consistent_among, assert_present,
 };
-use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::{ConnectRequest, Connection, ReceiveError};
-use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
-use oxkeeper_compat_tests::ensemble::{
+use oxkeeper_compat_tests::checkers::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::clients::client::{Client, Reply};
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, Connection, ReceiveError};
+use oxkeeper_compat_tests::clients::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::loads::recorded_load::lost_writes_on_server;
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::ensemble::{
     Ensemble, MemberHosts, Mode, POLL, Plan, Synchronisation, server_under_test,
 };
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::recorded_load::lost_writes_on_server;
-use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, four_letter, free_port};
-use oxkeeper_compat_tests::wire::{acl, op, open, request};
-use oxkeeper_compat_tests::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::subject::Subject::Java39;
+use oxkeeper_compat_tests::servers::subject::{
+    Subject, TemporaryDirectory, four_letter, free_port,
+};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::TIMEOUT;
 use serde_json::Value;
 

@@ -6,17 +6,18 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::{ConnectRequest, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, server_under_test};
-use oxkeeper_compat_tests::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
-use oxkeeper_compat_tests::mask::{Masks, session_password};
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, free_port};
-use oxkeeper_compat_tests::tools::short_lived_java;
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, render_reply, request};
-use oxkeeper_compat_tests::{cases, http};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, Connection};
+use oxkeeper_compat_tests::clients::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::mask::{Masks, session_password};
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, op, open, render_reply, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Mode, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::subject::Subject::Java39;
+use oxkeeper_compat_tests::servers::subject::{Subject, class_path, four_letter, free_port};
+use oxkeeper_compat_tests::servers::tools::short_lived_java;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::ChildGuard;
 
 /// Three voters. The last one leads at first, and the first one is later isolated.

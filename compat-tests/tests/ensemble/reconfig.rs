@@ -10,16 +10,22 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading, command_with_library, compile};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, server_under_test};
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_on_server};
-use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
-use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_binary, serves};
-use oxkeeper_compat_tests::tools::{run, short_lived_java};
-use oxkeeper_compat_tests::wire::{Reader, op, request};
+use oxkeeper_compat_tests::checkers::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::clients::c_library::{
+    Implementation, Threading, command_with_library, compile,
+};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Reader, op, request};
+use oxkeeper_compat_tests::loads::recorded_load::{
+    LoadOptions, RecordedLoad, lost_writes_on_server,
+};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Mode, POLL, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::subject::Subject::{Java38, Java39};
+use oxkeeper_compat_tests::servers::subject::{
+    Subject, class_path, four_letter, oxkeeper_binary, serves,
+};
+use oxkeeper_compat_tests::servers::tools::{run, short_lived_java};
 use oxkeeper_testkit::{ChildGuard, is_soak};
 
 /// Three voters, the last of which leads at first, and one that joins later.

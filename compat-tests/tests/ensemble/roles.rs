@@ -9,14 +9,14 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
-use oxkeeper_compat_tests::four_letter::{COMMANDS, bytes, normalized};
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::scripts::{self, Script, Setup};
-use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_compat_tests::writer::SequentialWriter;
+use oxkeeper_compat_tests::clients::four_letter::{COMMANDS, bytes, normalized};
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::comparisons::scripts::{self, Script, Setup};
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::subject::Subject::Java39;
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
 
 /// Three voters, the last of which leads, and an observer.
 type Members = [Subject; 4];

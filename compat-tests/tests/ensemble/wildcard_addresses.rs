@@ -3,10 +3,10 @@
 
 use std::fs;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
 
 #[test]
 fn followers_do_not_adopt_the_wildcard_address_of_the_leader() {

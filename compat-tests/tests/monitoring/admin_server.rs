@@ -8,12 +8,12 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::four_letter::is_added_metric;
-use oxkeeper_compat_tests::http::{self, Response};
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::four_letter::is_added_metric;
+use oxkeeper_compat_tests::clients::http::{self, Response};
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, free_port};
 use oxkeeper_testkit::TemporaryDirectory;
 use serde_json::Value;
 
@@ -390,8 +390,8 @@ fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
         &request::set_acl(
             "/",
             &[
-                oxkeeper_compat_tests::wire::acl(31, "digest", id),
-                oxkeeper_compat_tests::wire::acl(1, "world", "anyone"),
+                oxkeeper_compat_tests::clients::wire::acl(31, "digest", id),
+                oxkeeper_compat_tests::clients::wire::acl(1, "world", "anyone"),
             ],
             -1,
         ),
@@ -562,7 +562,10 @@ fn responses_have_security_headers_and_hide_secrets() {
     client.connect("a");
     client.call(
         "a",
-        &request::create_acl("/mine", &[oxkeeper_compat_tests::wire::acl(31, "ip", "10.1.2.3")]),
+        &request::create_acl(
+            "/mine",
+            &[oxkeeper_compat_tests::clients::wire::acl(31, "ip", "10.1.2.3")],
+        ),
     );
     let forged: &[(&str, &str)] =
         &[("X-Forwarded-For", "10.1.2.3"), ("Forwarded", "for=10.1.2.3"), ("Authorization", "ip")];
@@ -608,9 +611,16 @@ fn console_edits_are_off_by_default_and_obey_acls() {
         start(Subject::Oxkeeper, Options::test_defaults().line("oxkeeper.console.edit", "true"));
     let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    let user = oxkeeper_compat_tests::wire::acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
-    let other =
-        oxkeeper_compat_tests::wire::acl(31, "digest", "other:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
+    let user = oxkeeper_compat_tests::clients::wire::acl(
+        31,
+        "digest",
+        "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=",
+    );
+    let other = oxkeeper_compat_tests::clients::wire::acl(
+        31,
+        "digest",
+        "other:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=",
+    );
     client.call("a", &request::create_acl("/users", &[user]));
     client.call("a", &request::create_acl("/others", &[other]));
     let post = |target: &str, fields: &[(&str, &str)], body: &[u8]| {
@@ -885,7 +895,7 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
         // A Java server starts on the resulting files.
         let data = server.data_directory();
         let copy = |directory: &std::path::Path| {
-            oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
+            oxkeeper_compat_tests::servers::subject::copy_directory(&data, &directory.join("data"))
         };
         check_restored(
             &Server::start_prepared(Subject::Java39, &Options::test_defaults(), copy),

@@ -7,9 +7,11 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_monitor::health::Kind;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
@@ -193,7 +195,7 @@ fn alerts_fire_when_a_member_is_killed() {
     let follower = servers
         .iter()
         .position(|server| {
-            oxkeeper_compat_tests::subject::four_letter(server.address(), b"srvr")
+            oxkeeper_compat_tests::servers::subject::four_letter(server.address(), b"srvr")
                 .expect("an answer")
                 .contains("Mode: follower")
         })

@@ -5,13 +5,13 @@
 //!
 //! And what they get out of the JMX bridge, beside the beans of a Java server.
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::four_letter::is_added_metric;
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter, free_port};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::four_letter::is_added_metric;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter, free_port};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Lines, Write};
@@ -194,7 +194,8 @@ fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
         let found = metrics(&program, &with_provider);
         let missing: Vec<&String> = expected.difference(&found).collect();
         assert!(missing.is_empty(), "{collector}: {missing:?}");
-        let page = oxkeeper_compat_tests::http::get_at(([127, 0, 0, 1], port).into(), "/metrics");
+        let page =
+            oxkeeper_compat_tests::clients::http::get_at(([127, 0, 0, 1], port).into(), "/metrics");
         let page = page.expect("the provider answers").text();
         for line in found.difference(&expected) {
             let name = line.trim_start_matches("zookeeper.").split(' ').next().expect("a name");

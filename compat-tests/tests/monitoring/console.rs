@@ -9,13 +9,15 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::wire::{acl, op, request};
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::wire::{acl, op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::SetOnDrop;
 
 fn target() -> PathBuf {

@@ -6,12 +6,12 @@ mod outages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::ChildGuard;
 
 /// What Prometheus itself and its exporters make.

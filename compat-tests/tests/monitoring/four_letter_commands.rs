@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use oxkeeper_compat_tests::connection::Connection;
-use oxkeeper_compat_tests::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::wire::{acl, op, request};
+use oxkeeper_compat_tests::clients::connection::Connection;
+use oxkeeper_compat_tests::clients::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
+use oxkeeper_compat_tests::clients::wire::{acl, op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Creates sessions, watches, ephemerals, and more than 128 transactions to report.

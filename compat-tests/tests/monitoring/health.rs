@@ -9,14 +9,14 @@ mod refused_clients;
 mod waiting;
 
 use crate::mount_empty_disk;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::four_letter::{COMMANDS, bytes, normalized};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::strace::Strace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::four_letter::{COMMANDS, bytes, normalized};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::environment::strace::Strace;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
 };
 use oxkeeper_testkit::Wait;

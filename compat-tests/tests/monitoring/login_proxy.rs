@@ -7,11 +7,11 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::launcher::parse_settings;
 use oxkeeper_testkit::manual::Page;
 use oxkeeper_testkit::{ChildGuard, wait_until};

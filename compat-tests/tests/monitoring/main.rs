@@ -13,7 +13,7 @@ mod reactors;
 
 use std::path::Path;
 
-use oxkeeper_compat_tests::small_disk::SmallDisk;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
 
 /// Mounts an empty tmpfs over a directory, for servers that must report no health finding. They
 /// would warn if the host's disk were slow or more than 80 % full. Needs root.

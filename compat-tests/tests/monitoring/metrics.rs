@@ -9,18 +9,19 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::four_letter::is_added_metric;
-use oxkeeper_compat_tests::load::Load;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::strace::Strace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::four_letter::is_added_metric;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::clients::{http, wire};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::environment::strace::Strace;
+use oxkeeper_compat_tests::loads::load::Load;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port,
 };
-use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_compat_tests::{cases, http, wire};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::SetOnDrop;
 
 const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";

@@ -1,8 +1,10 @@
 //! The number of reactors, and the detection of a stalled reactor.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use std::io::{self, Write as _};
 use std::net::TcpStream;

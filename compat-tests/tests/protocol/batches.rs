@@ -2,10 +2,10 @@
 //! next one.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::load::Load;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::loads::load::Load;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 use std::collections::BTreeSet;
 use std::fs;
 

@@ -2,12 +2,14 @@
 //! that are not read, and rate limits.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::ensemble::{Ensemble, MemberHosts, Plan};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::ReceiveError;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::{Request, op, request};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, MemberHosts, Plan};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
 use oxkeeper_testkit::TIMEOUT;
 use std::fs;
 use std::io::{Read as _, Write as _};

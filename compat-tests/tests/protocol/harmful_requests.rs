@@ -5,14 +5,14 @@
 use std::fs;
 use std::path::Path;
 
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::directory::{StartOutcome, read};
-use oxkeeper_compat_tests::mask::session_password;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::mask::session_password;
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, multi_errors, op, open, request};
+use oxkeeper_compat_tests::comparisons::directory::{StartOutcome, read};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory,
 };
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, open, request};
 
 const MARSHALLING_ERROR: i32 = -5;
 const UNIMPLEMENTED: i32 = -6;

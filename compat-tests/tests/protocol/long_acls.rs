@@ -1,9 +1,9 @@
 //! Long ACLs and many identities: what fits into a transaction is served with linear work, and the
 //! rest is refused before it is built.
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::{Request, acl, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Request, acl, op, request};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 use std::fs;
 
 const BAD_ARGUMENTS: i32 = -8;

@@ -2,9 +2,9 @@
 //! results on ZooKeeper 3.10.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Request, op, request};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 
 const BAD_ARGUMENTS: i32 = -8;
 

@@ -6,10 +6,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::tools::raise_open_file_limit;
-use oxkeeper_compat_tests::wire::{Writer, op, reply_header, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Writer, op, reply_header, request};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::servers::tools::raise_open_file_limit;
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 use socket2::{Domain, Socket, Type};
 

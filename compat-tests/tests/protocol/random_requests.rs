@@ -4,10 +4,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::random::{Coverage, compare, compare_masked, coverage_table};
-use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, applied_zxid};
+use oxkeeper_compat_tests::comparisons::random::{
+    Coverage, compare, compare_masked, coverage_table,
+};
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::reload::{reload_if_possible, sort_children};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, applied_zxid};
 use oxkeeper_testkit::{SetOnDrop, seed};
 
 /// Transactions between two reloads. Each reload gives the sessions their whole timeout again, so

@@ -7,15 +7,15 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::small_disk::{FileSystem, SmallDisk};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::environment::small_disk::{FileSystem, SmallDisk};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, POLL, Plan};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::ChildGuard;
 
 const SYSTEM_ERROR: i32 = -1;

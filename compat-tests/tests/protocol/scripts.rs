@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oxkeeper_compat_tests::once_map::OnceMap;
-use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::scripts::{self, Script, Setup};
-use oxkeeper_compat_tests::subject::{Server, Subject};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::comparisons::scripts::{self, Script, Setup};
+use oxkeeper_compat_tests::servers::reload::{reload_if_possible, sort_children};
+use oxkeeper_compat_tests::servers::subject::{Server, Subject};
+use oxkeeper_compat_tests::support::once_map::OnceMap;
 use oxkeeper_testkit::{Rng, is_soak, seed};
 
 const MAX_PRINTED_DIFFERENCES: usize = 8;

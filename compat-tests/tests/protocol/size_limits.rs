@@ -3,10 +3,10 @@
 //! Each server runs under a cap on its memory and its processor time, which end it if it needs
 //! more. With `--nocapture` the tests print the page's table of growth.
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::ReceiveError;
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, multi_errors, op, request};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 use std::fs;
 use std::process::Command;
 

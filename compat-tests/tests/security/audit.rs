@@ -1,8 +1,8 @@
 //! Compares the audit logs of Java 3.9.6 and ours after the same requests, line by line.
 
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::clients::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject};
 use oxkeeper_testkit::TemporaryDirectory;
 
 const SEQUENTIAL: i32 = 2;
@@ -112,7 +112,7 @@ fn options(subject: Subject) -> Options {
         Subject::Oxkeeper => options,
         // This has priority over the configuration in the class path.
         _ => {
-            let file = oxkeeper_compat_tests::paths::workspace()
+            let file = oxkeeper_compat_tests::support::paths::workspace()
                 .join("compat-tests/java/logback-audit.xml");
             options.property("logback.configurationFile", &file.display().to_string())
         }

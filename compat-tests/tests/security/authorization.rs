@@ -4,14 +4,15 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, request};
-use oxkeeper_compat_tests::{http, tools};
+use oxkeeper_compat_tests::servers::tools;
+use oxkeeper_compat_tests::support::paths::workspace;
 use serde_json::{Value, json};
 
 /// Starts a server, and connects `owner`, who has logged in, and `stranger`.

@@ -14,12 +14,12 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use issuing::{CA_EXTENSIONS, CertificateFactory, EXPIRED, LEAF_EXTENSIONS};
-use oxkeeper_compat_tests::c_library::output_within;
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::c_library::output_within;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_binary,
 };
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
 use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
 

@@ -25,14 +25,16 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{
+use oxkeeper_compat_tests::clients::connection::{
     ConnectRequest, ConnectResponse, Connection, ReceiveError,
 };
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::mask::session_password;
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, open, request};
+use oxkeeper_compat_tests::clients::mask::session_password;
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, multi_errors, op, open, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter,
+};
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 
 const NO_AUTH: i32 = -102;

@@ -9,7 +9,7 @@ mod java;
 mod stores;
 
 use java::call_java;
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::pattern::{Pattern, PatternError};
 use oxkeeper_java_text::system;

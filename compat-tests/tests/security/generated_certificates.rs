@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, MemberHosts, Plan};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, MemberHosts, Plan};
+use oxkeeper_compat_tests::servers::subject::{
     Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::short_lived_java;
+use oxkeeper_compat_tests::servers::tools::short_lived_java;
 
 fn output(command: &mut Command) -> String {
     let output = command.output().expect("it runs");

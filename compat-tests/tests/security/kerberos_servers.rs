@@ -11,11 +11,13 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::{Writer, frame, reply_header};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Writer, frame, reply_header};
+use oxkeeper_compat_tests::servers::kdc::Kdc;
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, free_port, oxkeeper_binary,
+};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok, wait_until};
 
 const SERVICE: &str = "zookeeper/localhost";

@@ -1,8 +1,8 @@
 //! GSSAPI authentication with a local KDC, between Oxkeeper's client and server and with Java.
 
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
 use oxkeeper_driver::client::State;
 use oxkeeper_driver::{Builder, Properties, Security};
 use oxkeeper_kerberos::{Initiator, Kerberos};

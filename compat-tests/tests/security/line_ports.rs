@@ -5,16 +5,18 @@ use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-use oxkeeper_compat_tests::c_library::output_within;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::c_library::output_within;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::reload;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::{cases, http, reload};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, Builder, Properties, Security, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;

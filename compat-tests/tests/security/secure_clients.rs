@@ -8,22 +8,22 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Stdio;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::client_security::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::ConnectRequest;
+use oxkeeper_compat_tests::clients::http::get;
+use oxkeeper_compat_tests::clients::wire::{Reader, Request, Truncated, acl, op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::servers::client_security::{
     JAAS, SecureServer, Tunnel, authenticate_with_sasl, identities, output, sasl_request,
     send_and_read_to_end, with_sasl_users,
 };
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::http::get;
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::subject::tls::{key_store_path, with_tls};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::tls::{key_store_path, with_tls};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port,
 };
-use oxkeeper_compat_tests::tools::short_lived_java;
-use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, acl, op, request};
+use oxkeeper_compat_tests::servers::tools::short_lived_java;
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok};
 
 const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];

@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::c_library::output_within;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
+use oxkeeper_compat_tests::support::paths::workspace;
 
 /// Time limit of a program.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,22 +3,22 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
-use oxkeeper_compat_tests::assertions::{assert_consistent, assert_present};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, Connection};
-use oxkeeper_compat_tests::ensemble::{
+use oxkeeper_compat_tests::checkers::assertions::{assert_consistent, assert_present};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, ConnectResponse, Connection};
+use oxkeeper_compat_tests::clients::mask::session_password;
+use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::loads::writer::{DivergedWrites, kill_leader_with_uncommitted_writes};
+use oxkeeper_compat_tests::servers::ensemble::{
     Ensemble, Mode, POLL, Plan, Synchronisation, server_under_test,
 };
-use oxkeeper_compat_tests::mask::session_password;
-use oxkeeper_compat_tests::quorum_security::{
+use oxkeeper_compat_tests::servers::quorum_security::{
     QuorumSecurity, SASL_OPTIONS, Secrets, digest_jaas_config, subject_alt_names,
 };
-use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
-use oxkeeper_compat_tests::reload::{EXIT_INVALID, reload, try_reload};
-use oxkeeper_compat_tests::subject::Subject::Java39;
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::writer::{DivergedWrites, kill_leader_with_uncommitted_writes};
+use oxkeeper_compat_tests::servers::reload::{EXIT_INVALID, reload, try_reload};
+use oxkeeper_compat_tests::servers::subject::Subject::Java39;
+use oxkeeper_compat_tests::servers::subject::{Subject, TemporaryDirectory};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.

@@ -4,13 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading, output_within};
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::c_library::{
+    self, Implementation, Program, Threading, output_within,
+};
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::kdc::Kdc;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::TIMEOUT;
 
 const SERVER_JAAS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory,
 };
-use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::rng;
 
 /// Nodes created by each of the server's two runs.

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::load::{Load, wait_for_replies};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::loads::load::{Load, wait_for_replies};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{Wait, rng, seed};
 
 const CLIENTS: usize = 6;
@@ -185,7 +185,7 @@ fn the_service_user_starts_after_a_start_as_root() {
 
     // The build directory may be private.
     let binary = server.directory.join("oxkeeper");
-    fs::copy(oxkeeper_compat_tests::subject::oxkeeper_binary(), &binary).expect("a copy");
+    fs::copy(oxkeeper_compat_tests::servers::subject::oxkeeper_binary(), &binary).expect("a copy");
     server.binary = Some(binary);
     server.user = Some(NOBODY);
     server.spawn();

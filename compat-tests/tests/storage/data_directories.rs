@@ -4,17 +4,17 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::directory::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::comparisons::directory::{
     ENSEMBLE_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
 };
-use oxkeeper_compat_tests::ensemble::read_tree;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::ensemble::read_tree;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::{run, short_lived_java};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::servers::tools::{run, short_lived_java};
+use oxkeeper_compat_tests::support::paths::workspace;
 
 fn find_state(name: &str) -> &'static State {
     STATES.iter().chain(ENSEMBLE_STATES).find(|state| state.name == name).expect("a known state")

@@ -15,10 +15,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::directory::files;
-use oxkeeper_compat_tests::load::{Load, wait_for_replies};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, serves};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::comparisons::directory::files;
+use oxkeeper_compat_tests::loads::load::{Load, wait_for_replies};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, serves,
+};
 use oxkeeper_testkit::{Wait, wait_for, wait_until};
 
 const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,fsync,fdatasync,\

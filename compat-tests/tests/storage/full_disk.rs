@@ -6,11 +6,11 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::load::{Load, wait_for_replies};
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::loads::load::{Load, wait_for_replies};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
 
 /// No session expires during the test: its end would be a write at an arbitrary moment, and the
 /// test counts the refusals in the log.

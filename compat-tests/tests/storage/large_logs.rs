@@ -8,11 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
-use oxkeeper_compat_tests::reload::Installation;
-use oxkeeper_compat_tests::subject::{Subject, four_letter, oxkeeper_binary};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, POLL, Plan};
+use oxkeeper_compat_tests::servers::reload::Installation;
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter, oxkeeper_binary};
 
 const MEGABYTE: u64 = 1 << 20;
 /// Limit of a member's peak memory.

@@ -2,12 +2,14 @@
 //! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
 //! the rules.
 
-use oxkeeper_compat_tests::assertions::assert_present;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::writer::SequentialWriter;
-use oxkeeper_compat_tests::{cases, interrupted_election, reload};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::checkers::assertions::assert_present;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::drills::interrupted_election;
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::servers::reload;
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::collections::BTreeSet;
 use std::fs;

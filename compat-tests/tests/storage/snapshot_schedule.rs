@@ -3,11 +3,13 @@
 
 use std::fs;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, Synchronisation};
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, Synchronisation};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
 
 const DISK_MIB: u32 = 1024;
 const MEGABYTE: usize = 1_000_000;

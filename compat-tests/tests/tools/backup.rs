@@ -9,15 +9,15 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, read_tree};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::run;
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::launcher::{Process, log_tail};
 
 /// Returns the commands of a section in order.

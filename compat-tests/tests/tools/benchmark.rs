@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::tools::run;
 
 /// Returns the tables of these shapes, or of all.
 fn tables(members: &str, shapes: &[&str]) -> String {

@@ -22,13 +22,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::jdk::{LOCALE, jdk_command};
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::short_lived_java;
+use oxkeeper_compat_tests::servers::tools::short_lived_java;
+use oxkeeper_compat_tests::support::jdk::{LOCALE, jdk_command};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.
@@ -731,7 +731,7 @@ fn watch_command_prints_events_of_a_subtree() {
 }
 
 fn four_letters(server: &Server, argument: &str) -> String {
-    oxkeeper_compat_tests::subject::four_letter(server.address(), argument.as_bytes())
+    oxkeeper_compat_tests::servers::subject::four_letter(server.address(), argument.as_bytes())
         .expect("a four-letter word")
 }
 

@@ -12,15 +12,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use java_tools::JavaTools;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::directory::{ENSEMBLE_STATES, STATES, dump, files};
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::wire::{Request, op, open, request};
+use oxkeeper_compat_tests::comparisons::directory::{ENSEMBLE_STATES, STATES, dump, files};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::{
+use oxkeeper_compat_tests::servers::tools::{
     Outcome, first_difference, mask_numbers, run_class, run_oxkeeper,
 };
-use oxkeeper_compat_tests::wire::{Request, op, open, request};
 use oxkeeper_testkit::{ChildGuard, Rng, wait_until};
 
 const TXN_LOG: &str = "server.persistence.TxnLogToolkit";

@@ -4,10 +4,10 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::{Outcome, run};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
 
 const IPV4: &str = "127.0.0.1";
 const IPV6: &str = "0:0:0:0:0:0:0:1";

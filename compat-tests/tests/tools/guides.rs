@@ -8,8 +8,8 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::{mask_numbers, run};
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::tools::{mask_numbers, run};
 use oxkeeper_testkit::manual::Page;
 
 const SERVICE: &str = include_str!("guides/service.sh");

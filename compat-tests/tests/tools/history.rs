@@ -10,11 +10,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::{self, Request, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{self, Request, op, request};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
 use oxkeeper_history::{Budget, Data, Error, History, Kind, Node, Point, Source, Value};
 use oxkeeper_proto::{AclEntry, SessionId, Zxid};
 use oxkeeper_testkit::{Rng, is_soak, rng, wait_until};

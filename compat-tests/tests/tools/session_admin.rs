@@ -5,15 +5,15 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::client::{Client, Session};
-use oxkeeper_compat_tests::connection::{ConnectRequest, Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::script_runner::ScriptRunner;
-use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::client::{Client, Session};
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, Connection, ReceiveError};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::Subject;
+use oxkeeper_compat_tests::servers::tools::{Outcome, run_oxkeeper};
 use oxkeeper_testkit::TIMEOUT;
 use serde_json::{Value, json};
 

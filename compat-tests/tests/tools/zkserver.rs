@@ -10,13 +10,13 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{
     Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_binary, serves,
 };
-use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_oxkeeper};
+use oxkeeper_compat_tests::servers::tools::{Outcome, first_difference, run, run_oxkeeper};
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.

@@ -125,7 +125,7 @@ pub(crate) static JAVA_3_4: Prerequisite = Prerequisite {
     fetch: || fetch_old_release("3.4.14"),
     ..Prerequisite::packages("java-3.4", &[])
 };
-/// The old releases in `compat-tests/src/subject.rs`.
+/// The old releases in `compat-tests/src/servers/subject.rs`.
 pub(crate) const OLD_RELEASES: [&str; 6] = ["3.4.5", "3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"];
 /// Their servers.
 pub(crate) static OLD_JAVA: Prerequisite = Prerequisite {

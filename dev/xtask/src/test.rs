@@ -91,7 +91,7 @@ pub(crate) fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
     runner::run(root, checks::in_one_lane(vec![step.args(options)]))
 }
 
-/// Runs the scripts in `compat-tests/src/scripts` whose names contain this text.
+/// Runs the scripts in `compat-tests/src/comparisons/scripts` whose names contain this text.
 ///
 /// # Errors
 /// If the servers differ, or no name matches.

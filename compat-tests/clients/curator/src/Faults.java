@@ -1,4 +1,4 @@
-// The clients of the fault matrix (docs/internals/fault-matrix.md). They report events; src/faults/measures.rs evaluates them.
+// The clients of the fault matrix (docs/internals/fault-matrix.md). They report events; src/measurements/faults/measures.rs evaluates them.
 //
 // Usage: java Faults first_running_server host:port... Servers are numbered from 1. Prints "ready", and then "<ms> <event>",
 // where a client is named by its first server and its session timeout in seconds. Input: "start" kills the dead holders and

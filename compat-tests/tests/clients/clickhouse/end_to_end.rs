@@ -4,11 +4,13 @@
 use crate::clickhouse::OPTION;
 use crate::clickhouse::extensions::{TextReplies as _, connect_plain, exists};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::Subject::{Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
-use oxkeeper_compat_tests::wire::{acl, request};
+use oxkeeper_compat_tests::clients::wire::{acl, request};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::Subject::{Java39, Oxkeeper};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter,
+};
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::ChildGuard;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};

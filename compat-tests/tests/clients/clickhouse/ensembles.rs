@@ -6,11 +6,11 @@ use crate::clickhouse::operations::create_long_children;
 use crate::clickhouse::operator::enabled_feature_flags;
 use crate::clickhouse::{OPTION, plan, start};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Synchronisation, difference, read_tree};
-use oxkeeper_compat_tests::reload::reload;
-use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::{Options, applied_zxid};
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_compat_tests::clients::wire::{Request, op, request};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Synchronisation, difference, read_tree};
+use oxkeeper_compat_tests::servers::reload::reload;
+use oxkeeper_compat_tests::servers::subject::Subject::{Java39, Oxkeeper};
+use oxkeeper_compat_tests::servers::subject::{Options, Subject, applied_zxid};
 
 /// Makes each kind of transaction that the dialect logs, and leaves three znodes.
 fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {

@@ -8,9 +8,9 @@
 //! | a multi | the type and the text of each part: `502 /a, 4 -101` |
 //! | a failed part in ZooKeeper's form: type -1, and the error again as the body | `error -101` |
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{ConnectRequest, ReceiveError};
-use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, Writer, op, open, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, ReceiveError};
+use oxkeeper_compat_tests::clients::wire::{Reader, Request, Truncated, Writer, op, open, request};
 use oxkeeper_testkit::TIMEOUT;
 use std::net::SocketAddr;
 

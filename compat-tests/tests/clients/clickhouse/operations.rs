@@ -4,10 +4,10 @@
 use crate::clickhouse::extensions::*;
 use crate::clickhouse::start;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{difference, read_tree};
-use oxkeeper_compat_tests::subject::{Options, TemporaryDirectory};
-use oxkeeper_compat_tests::wire::{Request, acl, op, open, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Request, acl, op, open, request};
+use oxkeeper_compat_tests::servers::ensemble::{difference, read_tree};
+use oxkeeper_compat_tests::servers::subject::{Options, TemporaryDirectory};
 
 const READ: i32 = 1;
 const CREATE: i32 = 4;

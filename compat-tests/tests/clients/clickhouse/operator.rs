@@ -4,9 +4,9 @@
 use crate::clickhouse::extensions::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run_oxkeeper};
 use std::net::SocketAddr;
 
 const REMEDY: &str = "deleteall /keeper";
@@ -146,7 +146,8 @@ fn the_documented_setup_works_without_a_warning() {
     let settings = example.text.lines().filter_map(|line| line.split_once('='));
     let options =
         settings.fold(Options::test_defaults(), |options, (key, value)| options.line(key, value));
-    let server = Server::start(oxkeeper_compat_tests::subject::Subject::Oxkeeper, &options);
+    let server =
+        Server::start(oxkeeper_compat_tests::servers::subject::Subject::Oxkeeper, &options);
     let flags = run(&server, "4lw ftfl SERVER").output;
     assert_eq!(flags.lines().filter(|line| line.ends_with("\t1")).count(), 6, "{flags}");
     let log = server.log();

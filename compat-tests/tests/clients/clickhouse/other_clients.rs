@@ -3,13 +3,13 @@
 use crate::clickhouse::extensions::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{
+use oxkeeper_compat_tests::clients::connection::{
     ConnectRequest, ConnectResponse, Connection, ReceiveError,
 };
-use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
-use oxkeeper_compat_tests::scripts::{self, Setup};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_compat_tests::clients::wire::{Request, op, request};
+use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
+use oxkeeper_compat_tests::comparisons::scripts::{self, Setup};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Sends the requests of the dialect, each on a connection of its own, with or without reading the

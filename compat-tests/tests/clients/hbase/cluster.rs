@@ -7,9 +7,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, copy_directory};
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, copy_directory};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::ChildGuard;
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.

@@ -4,12 +4,12 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::guide::{Deployment, Machine, WAIT_FOR_MEMBERS};
-use oxkeeper_compat_tests::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Subject, four_letter, free_port};
+use oxkeeper_compat_tests::drills::guide::{Deployment, Machine, WAIT_FOR_MEMBERS};
+use oxkeeper_compat_tests::drills::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::{Subject, four_letter, free_port};
+use oxkeeper_compat_tests::support::paths::workspace;
 
 use super::cluster::{Cluster, Settings, settings};
 use super::secured::ephemerals;

@@ -8,15 +8,19 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree, server_under_test};
-use oxkeeper_compat_tests::guide::{Deployment, MIGRATE, ROLL_BACK};
-use oxkeeper_compat_tests::subject::{OldRelease, Subject, copy_directory, four_letter, free_port};
+use oxkeeper_compat_tests::drills::guide::{Deployment, MIGRATE, ROLL_BACK};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, read_tree, server_under_test};
+use oxkeeper_compat_tests::servers::subject::{
+    OldRelease, Subject, copy_directory, four_letter, free_port,
+};
 use oxkeeper_testkit::Wait;
 
 use super::cluster::{Cluster, Settings, settings};
 use super::{ROLES, common_settings};
 
-use oxkeeper_compat_tests::quorum_security::{KEYTAB, QuorumSecurity, Secrets, subject_alt_names};
+use oxkeeper_compat_tests::servers::quorum_security::{
+    KEYTAB, QuorumSecurity, Secrets, subject_alt_names,
+};
 
 const REALM: &str = "TEST.LOCAL";
 const SECURE_PORT: u16 = 2281;

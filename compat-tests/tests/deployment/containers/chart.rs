@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use serde_json::{Value, json};
 
 use crate::containers::helm::{

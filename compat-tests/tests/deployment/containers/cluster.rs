@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::environment::network::Network;
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use serde_json::Value;
 

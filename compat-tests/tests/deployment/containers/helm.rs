@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use serde_json::Value;
 
 /// The name of each release, as in `packaging/kubernetes`.

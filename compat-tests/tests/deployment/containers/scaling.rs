@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_client::CreateMode;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::four_letter;
+use oxkeeper_compat_tests::servers::subject::four_letter;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::{SetOnDrop, TIMEOUT};
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
 
 use crate::kubernetes::release::{Namespace, Release, client_security};
 use crate::kubernetes::shell::Shell;

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::tools;
+use oxkeeper_compat_tests::servers::tools;
 use oxkeeper_testkit::Wait;
 
 /// For anything that Kubernetes does. A rollout waits for the DNS cache once for each pod.

@@ -1,6 +1,6 @@
 //! The upgrade from the chart and the image of the previous release.
 
-use oxkeeper_compat_tests::released::PREVIOUS_VERSION;
+use oxkeeper_compat_tests::support::released::PREVIOUS_VERSION;
 use oxkeeper_driver::Security;
 
 use crate::kubernetes::release::{Namespace, Release};

@@ -4,13 +4,15 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::guide::{Deployment, Machine, WAIT_FOR_MEMBERS, recommended_settings};
-use oxkeeper_compat_tests::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
-use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{OldRelease, Subject, class_path};
+use oxkeeper_compat_tests::drills::guide::{
+    Deployment, Machine, WAIT_FOR_MEMBERS, recommended_settings,
+};
+use oxkeeper_compat_tests::drills::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::kdc::Kdc;
+use oxkeeper_compat_tests::servers::subject::{OldRelease, Subject, class_path};
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 
 use super::assert_session_and_writes_survived;
 

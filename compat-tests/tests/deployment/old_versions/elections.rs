@@ -3,11 +3,11 @@
 
 use super::{COMPATIBLE_WITH, plan, replace};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::subject::OldRelease::{V3_4_5, V3_4_14};
-use oxkeeper_compat_tests::subject::Subject::{self, Old, Oxkeeper};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::ensemble::Ensemble;
+use oxkeeper_compat_tests::servers::subject::OldRelease::{V3_4_5, V3_4_14};
+use oxkeeper_compat_tests::servers::subject::Subject::{self, Old, Oxkeeper};
 
 /// Replaces members in the given steps. After each step a follower restarts, and must rejoin the
 /// same leader. One session writes throughout.

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, open, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{Reader, Request, acl, op, open, request};
 
 const UNIMPLEMENTED: i32 = -6;
 const NO_AUTH: i32 = -102;

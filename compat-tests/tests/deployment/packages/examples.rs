@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::c_library::{binding_source, output};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::clients::c_library::{binding_source, output};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 use super::{built_packages, entries, run_ok, text};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 
 use super::{built_packages, run_ok, text};
 

@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
 
 use super::root::{DebianRoot, Network};
 use super::{build_into, entries, text};

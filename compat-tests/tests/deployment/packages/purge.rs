@@ -4,9 +4,9 @@
 use std::process::Command;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::paths::workspace;
 
 /// Enters a disposable overlay of this machine, with an empty package database.
 const ENTER: &str = r#"

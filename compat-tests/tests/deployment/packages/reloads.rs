@@ -4,9 +4,9 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{four_letter, serves};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::servers::subject::{four_letter, serves};
 
 use super::DebianRoot;
 

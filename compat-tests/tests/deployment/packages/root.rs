@@ -6,10 +6,10 @@ use std::process::{Child, Command};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::paths::target_directory;
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
-use oxkeeper_compat_tests::tools::{Outcome, run};
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
+use oxkeeper_compat_tests::support::paths::target_directory;
 use oxkeeper_testkit::Wait;
 
 use super::{is_root, run_command, run_ok, text};

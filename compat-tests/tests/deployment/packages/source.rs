@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::ChildGuard;
 
 use super::root::{DebianRoot, Network};

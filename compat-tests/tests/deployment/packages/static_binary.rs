@@ -5,10 +5,12 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, four_letter, free_port, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::servers::subject::{
+    TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
+};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run};
 use oxkeeper_testkit::{ChildGuard, wait_until};
 
 use super::{build_into, entries, run_ok, text, wait_until_serving};

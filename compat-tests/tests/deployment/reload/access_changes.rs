@@ -6,20 +6,20 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::Connection;
-use oxkeeper_compat_tests::reload::reload;
-use oxkeeper_compat_tests::strace::Strace;
-use oxkeeper_compat_tests::subject::{Server, free_port};
-use oxkeeper_compat_tests::wire::{Reader, op, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::Connection;
+use oxkeeper_compat_tests::clients::wire::{Reader, op, request};
+use oxkeeper_compat_tests::environment::strace::Strace;
+use oxkeeper_compat_tests::servers::reload::reload;
+use oxkeeper_compat_tests::servers::subject::{Server, free_port};
 
 use crate::reload::pause::PausedReload;
 use crate::reload::sessions::{
     connect, connect_with_digest, connect_with_sasl, is_connected, receive_unless_closed,
 };
 use crate::reload::{Standalone, configure};
-use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, identities};
-use oxkeeper_compat_tests::subject::tls::with_tls;
+use oxkeeper_compat_tests::servers::client_security::{JAAS, Tunnel, identities};
+use oxkeeper_compat_tests::servers::subject::tls::with_tls;
 
 const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
 

@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::reload::{EXIT_INVALID, reload, try_reload};
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::ensemble::Ensemble;
+use oxkeeper_compat_tests::servers::reload::{EXIT_INVALID, reload, try_reload};
+use oxkeeper_compat_tests::servers::subject::{Server, TemporaryDirectory, four_letter};
 
 use crate::reload::sessions::{connect, receive_unless_closed};
 use crate::reload::{OXKEEPER, Standalone, plan};

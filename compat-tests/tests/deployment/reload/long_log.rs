@@ -3,9 +3,9 @@
 use std::fs;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 
 use crate::reload::Standalone;
 use crate::reload::pause::PausedReload;

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::reload::{
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::servers::ensemble::Ensemble;
+use oxkeeper_compat_tests::servers::reload::{
     EXIT_INVALID, EXIT_NO_RESULT, Installation, reload, try_reload,
 };
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
 
 use crate::reload::pause::PausedReload;
 use crate::reload::sessions::{NODE_DATA_CHANGED, connect, events_after_sync};

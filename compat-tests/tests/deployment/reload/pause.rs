@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread::JoinHandle;
 
-use oxkeeper_compat_tests::reload::{Installation, try_reload};
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_binary};
-use oxkeeper_compat_tests::tools::Outcome;
+use oxkeeper_compat_tests::servers::reload::{Installation, try_reload};
+use oxkeeper_compat_tests::servers::subject::{Server, TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::tools::Outcome;
 
 pub(super) struct PausedReload {
     fifo: PathBuf,

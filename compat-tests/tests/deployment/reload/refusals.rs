@@ -5,15 +5,15 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode};
-use oxkeeper_compat_tests::load::{Load, wait_for_replies};
-use oxkeeper_compat_tests::reload::{
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::connection::ReceiveError;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::loads::load::{Load, wait_for_replies};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Mode};
+use oxkeeper_compat_tests::servers::reload::{
     EXIT_INVALID, EXIT_NO_RESULT, EXIT_RESTART_REQUIRED, Installation, reload, try_reload,
 };
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_binary};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::servers::subject::{Server, TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_testkit::{TIMEOUT, is_soak, seed};
 
 use crate::reload::pause::PausedReload;
@@ -85,7 +85,7 @@ fn a_broken_configuration_leaves_the_old_server_running() {
     let jaas = server.directory.join("server.jaas");
     fs::write(&jaas, "Server {").expect("writable");
     probe.assert_reload_refused(server, EXIT_INVALID, "server.jaas");
-    fs::write(&jaas, oxkeeper_compat_tests::client_security::JAAS).expect("writable");
+    fs::write(&jaas, oxkeeper_compat_tests::servers::client_security::JAAS).expect("writable");
     reload(server);
     probe.assert_served();
 }

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::client_security;
-use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::client::{Client, Reply};
+use oxkeeper_compat_tests::clients::connection::ReceiveError;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::servers::client_security;
 
 pub(super) const SESSION_TIMEOUT_MS: i32 = 600_000;
 pub(super) const NO_NODE: i32 = -101;

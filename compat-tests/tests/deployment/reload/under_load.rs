@@ -4,15 +4,15 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::c_library::Implementation;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::client_security::identities;
-use oxkeeper_compat_tests::ensemble::{Ensemble, read_tree};
-use oxkeeper_compat_tests::reload::reload;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, serves};
-use oxkeeper_compat_tests::tools::raise_open_file_limit;
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::clients::c_library::Implementation;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::{op, request};
+use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::servers::client_security::identities;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, read_tree};
+use oxkeeper_compat_tests::servers::reload::reload;
+use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, serves};
+use oxkeeper_compat_tests::servers::tools::raise_open_file_limit;
 use oxkeeper_testkit::{SetOnDrop, Wait, is_soak, wait_until};
 
 use crate::reload::sessions::{

@@ -3,11 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Server, Subject, free_port};
-use oxkeeper_compat_tests::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::http;
+use oxkeeper_compat_tests::clients::wire::{acl, op, open, request};
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::subject::{Server, Subject, free_port};
 use oxkeeper_testkit::wait_until;
 use serde_json::{Value, json};
 

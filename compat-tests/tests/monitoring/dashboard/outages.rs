@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::support::paths::workspace;
 use serde_json::{Value, json};
 
 /// A series of the guide's job: the metric, further labels, and a sample every 15 seconds.

@@ -2,8 +2,8 @@
 //! other `server.N` lines than their peers.
 
 use super::*;
-use oxkeeper_compat_tests::reload::reload;
-use oxkeeper_compat_tests::wire::{Request, request};
+use oxkeeper_compat_tests::clients::wire::{Request, request};
+use oxkeeper_compat_tests::servers::reload::reload;
 use std::net::TcpListener;
 
 fn reconfigure(ensemble: &Ensemble, change: &Request) {

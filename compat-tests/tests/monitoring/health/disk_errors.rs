@@ -1,7 +1,7 @@
 //! Writes to `dataDir` fail while the transaction log, on another disk, works; or a share is down.
 
 use super::*;
-use oxkeeper_compat_tests::reload::try_reload;
+use oxkeeper_compat_tests::servers::reload::try_reload;
 
 fn start_with_data_disk(
     directory: &TemporaryDirectory,

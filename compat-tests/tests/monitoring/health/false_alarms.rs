@@ -1,7 +1,7 @@
 //! Pausing, restarting and wiping members of a healthy ensemble must raise no false alarm.
 
 use super::*;
-use oxkeeper_compat_tests::writer::SequentialWriter;
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
 use oxkeeper_testkit::SetOnDrop;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,7 @@
 //! Warnings about resource limits. Each must clear when its advice is followed.
 
 use super::*;
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
+use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, op, open, request};
 use oxkeeper_testkit::ChildGuard;
 use std::fs;
 use std::net::TcpStream;
@@ -40,7 +40,7 @@ fn low_disk_space_and_inodes_cause_warnings() {
     let expected =
         [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the current rate")];
     monitored.expect("the path and the time", &expected, || {});
-    let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_binary());
+    let mut preflight = Command::new(oxkeeper_compat_tests::servers::subject::oxkeeper_binary());
     let response =
         preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
     let warning = format!("the disk of {data} is 8");

@@ -1,8 +1,8 @@
 //! Clients that retry in vain are reported, and port scans are not.
 
 use super::*;
-use oxkeeper_compat_tests::connection::{ConnectRequest, Connection};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::connection::{ConnectRequest, Connection};
+use oxkeeper_compat_tests::clients::wire::request;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -2,11 +2,11 @@
 //! problem by following the advice of the health check.
 
 use super::*;
-use oxkeeper_compat_tests::assertions::assert_present;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::copy_directory;
-use oxkeeper_compat_tests::wire::request;
-use oxkeeper_compat_tests::writer::SequentialWriter;
+use oxkeeper_compat_tests::checkers::assertions::assert_present;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::loads::writer::SequentialWriter;
+use oxkeeper_compat_tests::servers::subject::copy_directory;
 use std::fs;
 
 const VOTE_WAITS: &str = "this server's vote does not count";

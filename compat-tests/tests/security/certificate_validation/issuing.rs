@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 
 pub(super) const CA_EXTENSIONS: &str =
     "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign";

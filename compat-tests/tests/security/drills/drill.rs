@@ -6,8 +6,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::drills::workload::list_writes;
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::reload::try_reload;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::reload::try_reload;
 use oxkeeper_testkit::{TIMEOUT, Wait};
 
 use crate::drills::actions;

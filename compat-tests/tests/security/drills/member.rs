@@ -6,11 +6,11 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::kdc::REALM;
-use oxkeeper_compat_tests::quorum_security::SASL_OPTIONS;
-use oxkeeper_compat_tests::released::run_ok;
-use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
+use oxkeeper_compat_tests::servers::kdc::REALM;
+use oxkeeper_compat_tests::servers::quorum_security::SASL_OPTIONS;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::support::released::run_ok;
 use serde_json::Value;
 
 use crate::drills::plan::{Directory, Layout};

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::released::run_ok;
-use oxkeeper_compat_tests::subject::{free_port, oxkeeper_binary};
-use oxkeeper_compat_tests::tools;
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::{free_port, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::tools;
+use oxkeeper_compat_tests::support::released::run_ok;
 use oxkeeper_testkit::launcher::{Process, Signal};
 use oxkeeper_testkit::wait_for_ok;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::drills::workload::Workload;
-use oxkeeper_compat_tests::ensemble::{MemberHosts, POLL};
+use oxkeeper_compat_tests::servers::ensemble::{MemberHosts, POLL};
 use oxkeeper_testkit::TemporaryDirectory;
 use oxkeeper_testkit::launcher::{find_leader, mode};
 

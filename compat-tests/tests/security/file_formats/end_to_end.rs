@@ -2,9 +2,11 @@
 
 use crate::file_formats::stores::{STORE_DIRECTORY, openssl};
 use crate::file_formats::{encoding_variants, write_file};
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::tools::{run, run_oxkeeper};
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port,
+};
+use oxkeeper_compat_tests::servers::tools::{run, run_oxkeeper};
 use std::process::Command;
 
 const JAAS_FILE: &str = "java.security.auth.login.config";

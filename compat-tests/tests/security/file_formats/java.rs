@@ -1,7 +1,7 @@
 //! One JVM that answers for all tests of file formats: `Readers.java`.
 
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::subject::{Subject, class_path};
+use oxkeeper_compat_tests::servers::subject::{Subject, class_path};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
 use std::sync::{LazyLock, Mutex};

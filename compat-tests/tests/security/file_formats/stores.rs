@@ -2,7 +2,7 @@
 
 use crate::file_formats::java::{call_java, hex};
 use crate::file_formats::{encoding_variants, pick, rounds, write_file};
-use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use oxkeeper_keystore::{StoreError, read, read_trusted, with_password_file};
 use oxkeeper_testkit::rng;
 use std::process::Command;

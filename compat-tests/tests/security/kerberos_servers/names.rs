@@ -1,8 +1,8 @@
 //! Principals and host names, which must work as in Java.
 
 use super::{KerberosFixture, assert_is_alice};
-use oxkeeper_compat_tests::subject::Options;
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::subject::Options;
+use oxkeeper_compat_tests::servers::tools::run;
 use std::fs;
 
 #[test]

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory};
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::servers::kdc::Kdc;
+use oxkeeper_compat_tests::servers::subject::{Server, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::tools::run;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 
 use super::KerberosFixture;
 

@@ -1,7 +1,7 @@
 //! Running servers under KDC outages, key rotations and broken Kerberos files.
 
 use super::{KerberosFixture, SERVICE, assert_is_alice};
-use oxkeeper_compat_tests::subject::{Server, four_letter};
+use oxkeeper_compat_tests::servers::subject::{Server, four_letter};
 use std::fs;
 use std::process::Command;
 

@@ -4,18 +4,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::c_library::{
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::c_library::{
     Implementation, Threading, command_with_library, install_prefix,
 };
-use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::paths::{target_directory, workspace};
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::servers::subject::{Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 
 use super::BOTH;
-use oxkeeper_compat_tests::client_security::{SecureServer, output};
-use oxkeeper_compat_tests::subject::tls::key_store_path;
+use oxkeeper_compat_tests::servers::client_security::{SecureServer, output};
+use oxkeeper_compat_tests::servers::subject::tls::key_store_path;
 
 const CERTIFICATE: &str = "x509:CN=client,O=Acme,C=DE";
 /// The sources of a Java program below `clients`, and its libraries below the target directory.

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use oxkeeper_compat_tests::ensemble::MemberHosts;
-use oxkeeper_compat_tests::tools::Outcome;
+use oxkeeper_compat_tests::servers::ensemble::MemberHosts;
+use oxkeeper_compat_tests::servers::tools::Outcome;
 use oxkeeper_testkit::TemporaryDirectory;
 
 use crate::drills::machine::Machine;

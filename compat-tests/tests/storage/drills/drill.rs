@@ -5,9 +5,9 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::reload::{EXIT_RESTART_REQUIRED, try_reload};
-use oxkeeper_compat_tests::tools::Outcome;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::reload::{EXIT_RESTART_REQUIRED, try_reload};
+use oxkeeper_compat_tests::servers::tools::Outcome;
 
 use crate::drills::cluster::Cluster;
 use crate::drills::oracle::Loss;

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::ExitStatus;
 
-use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter, serves};
-use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
+use oxkeeper_compat_tests::servers::ensemble::POLL;
+use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, four_letter, serves};
+use oxkeeper_compat_tests::servers::tools::{Outcome, run_oxkeeper};
 use serde_json::Value;
 
 use crate::drills::plan::{Access, Files, Layout, Method, RestoreOptions, Volumes, Wipe};

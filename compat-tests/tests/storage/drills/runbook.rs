@@ -3,7 +3,7 @@
 
 use std::fs::File;
 
-use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::servers::ensemble::POLL;
 
 use crate::drills::cluster::Cluster;
 use crate::drills::plan::{RestoreOptions, Volumes, Wipe};

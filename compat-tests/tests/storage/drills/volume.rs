@@ -5,7 +5,7 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::small_disk::SmallDisk;
+use oxkeeper_compat_tests::environment::small_disk::SmallDisk;
 use oxkeeper_testkit::wait_until;
 
 use crate::drills::plan::{Access, Files, Wipe};

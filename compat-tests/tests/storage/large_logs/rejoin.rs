@@ -3,11 +3,11 @@
 
 use std::process::Command;
 
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::reload::Installation;
-use oxkeeper_compat_tests::subject::{Subject, oxkeeper_binary};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::servers::reload::Installation;
+use oxkeeper_compat_tests::servers::subject::{Subject, oxkeeper_binary};
 
 use super::{DATA_BYTES, MEGABYTE, MemoryLimit, memory};
 

@@ -2,9 +2,9 @@
 
 use super::gate::Gate;
 use super::terminal::Terminal;
-use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::subject::{Server, Subject, oxkeeper_binary};
-use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::servers::subject::{Server, Subject, oxkeeper_binary};
 use oxkeeper_testkit::ChildGuard;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;

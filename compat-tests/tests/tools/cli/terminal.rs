@@ -1,6 +1,6 @@
 //! Runs `oxkeeper cli` on a pseudo-terminal, which util-linux's `script` provides.
 
-use oxkeeper_compat_tests::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::servers::subject::oxkeeper_binary;
 use oxkeeper_testkit::{ChildGuard, TIMEOUT};
 use std::io::{Read, Write};
 use std::net::SocketAddr;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::LazyLock;
 
-use oxkeeper_compat_tests::jdk::jdk_command;
-use oxkeeper_compat_tests::paths::workspace;
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, class_path};
-use oxkeeper_compat_tests::tools::{Outcome, short_lived_java};
+use oxkeeper_compat_tests::servers::subject::{Subject, TemporaryDirectory, class_path};
+use oxkeeper_compat_tests::servers::tools::{Outcome, short_lived_java};
+use oxkeeper_compat_tests::support::jdk::jdk_command;
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::ChildGuard;
 
 static CLASSES: LazyLock<PathBuf> = LazyLock::new(|| {

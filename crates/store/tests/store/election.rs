@@ -140,7 +140,8 @@ fn a_power_cut_during_an_election_keeps_the_history_and_what_was_acknowledged() 
         assert!(stored == [NEW; 3] || !has_acknowledged);
     });
 
-    // `compat-tests/src/interrupted_election.rs` starts ZooKeeper and older releases on these.
+    // `compat-tests/src/drills/interrupted_election.rs` starts ZooKeeper and older releases on
+    // these.
     let expected = [[OLD; 3], [NEW, OLD, OLD], [NEW, OLD, NEW], [NEW, NEW, OLD], [NEW; 3]];
     assert_eq!(found, BTreeSet::from(expected));
 }

@@ -1,0 +1,4 @@
+//! Measures Oxkeeper beside ZooKeeper, for the commands in `bin`.
+
+pub mod faults;
+pub mod waits;
