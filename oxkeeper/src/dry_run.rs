@@ -4,11 +4,9 @@
 //! `zkServer.sh preflight` passes exactly the arguments with which it would start the server, so
 //! the check rejects the same flags and reads the same argument files as a real start.
 
+use crate::preflight::FLAG;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{self, Invocation, Request, Source};
-
-/// The first argument that selects this check.
-pub(crate) const FLAG: &str = "--preflight";
 
 /// Returns the exit code that the server would have.
 ///

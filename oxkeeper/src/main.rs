@@ -26,6 +26,7 @@ mod container;
 mod download;
 mod dry_run;
 mod electorate;
+mod endpoint;
 mod history;
 mod java;
 mod locate;
@@ -39,11 +40,11 @@ mod status;
 mod url;
 mod wait_voters;
 
-use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
+use crate::output::to_exit_code;
+use oxkeeper_base::failure::EXIT_INVALID_INVOCATION;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::jvm;
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -94,7 +95,7 @@ fn main() -> ExitCode {
     if let Some(code) = commands::run(&arguments) {
         return code;
     }
-    if arguments.first().is_some_and(|first| first == dry_run::FLAG) {
+    if arguments.first().is_some_and(|first| first == preflight::FLAG) {
         return to_exit_code(dry_run::run(&arguments[1..]));
     }
 
@@ -115,18 +116,4 @@ fn main() -> ExitCode {
         return ExitCode::from(EXIT_INVALID_INVOCATION);
     }
     oxkeeper_server::main(arguments)
-}
-
-/// Prints a tool's error, if any, and returns its exit code.
-fn to_exit_code(result: Result<u8, Failure>) -> ExitCode {
-    match result {
-        Ok(code) => ExitCode::from(code),
-        Err(Failure { exit_code, message }) => {
-            if !message.is_empty() {
-                // Without standard error there is no way to report anything.
-                let _ = writeln!(output::stderr(), "{message}");
-            }
-            ExitCode::from(exit_code)
-        }
-    }
 }

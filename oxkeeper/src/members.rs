@@ -7,11 +7,11 @@ mod endpoints;
 pub(crate) mod probe;
 
 use crate::electorate::{self, Electorate};
+use crate::endpoint::Endpoint;
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
 use crate::security;
 use comparison::{Difference, Unlisted};
-use endpoints::Endpoint;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};

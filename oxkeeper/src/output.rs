@@ -4,7 +4,9 @@
 //! would obey the escape sequences in it. So on a terminal control characters are shown as
 //! `\u001b`. Files and pipes get the bytes unchanged, as from ZooKeeper's tools.
 
+use oxkeeper_base::failure::Failure;
 use std::io::{self, BufWriter, IsTerminal, Write};
+use std::process::ExitCode;
 
 /// A stream that escapes control characters if it leads to a terminal.
 pub(crate) struct EscapingWriter<W> {
@@ -30,6 +32,20 @@ pub(crate) fn buffered_stdout() -> EscapingWriter<BufWriter<io::StdoutLock<'stat
 /// Returns standard error.
 pub(crate) fn stderr() -> EscapingWriter<io::Stderr> {
     EscapingWriter { stream: io::stderr(), is_terminal: io::stderr().is_terminal() }
+}
+
+/// Prints a tool's error, if any, and returns its exit code.
+pub(crate) fn to_exit_code(result: Result<u8, Failure>) -> ExitCode {
+    match result {
+        Ok(code) => ExitCode::from(code),
+        Err(Failure { exit_code, message }) => {
+            if !message.is_empty() {
+                // Without standard error there is no way to report anything.
+                let _ = writeln!(stderr(), "{message}");
+            }
+            ExitCode::from(exit_code)
+        }
+    }
 }
 
 impl<W: Write> Write for EscapingWriter<W> {

@@ -34,6 +34,9 @@ use report::code_of;
 use running::RunningServer;
 use std::path::Path;
 
+/// The first argument that selects [`crate::dry_run`].
+pub(crate) const FLAG: &str = "--preflight";
+
 /// Prints the warnings that a start would log.
 struct WarningLogger;
 

@@ -1,39 +1,11 @@
 //! Finds the client ports on which `preflight` can query each member. An ensemble may mix plaintext
 //! and TLS-only members, so the TLS settings belong to the port.
 
-use oxkeeper_base::failure::Failure;
+use crate::endpoint::Endpoint;
 use oxkeeper_cli::servers::address::Address;
-use oxkeeper_cli::servers::query;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, HostPort, Member, Sid};
-use std::time::Duration;
-
-/// A client port, and how to connect to it.
-pub(super) struct Endpoint {
-    pub address: Address,
-    pub security: Security,
-}
-
-impl Endpoint {
-    /// Returns an endpoint with the TLS settings of this process.
-    pub(super) fn new(address: Address) -> Self {
-        Self { address, security: Security::of_process() }
-    }
-
-    /// Sends a four-letter command.
-    ///
-    /// # Errors
-    /// As [`query::send_command`].
-    pub(super) fn send(&self, command: &str, timeout: Duration) -> Result<String, Failure> {
-        query::send_command_with(&self.security, &self.address, command, timeout)
-    }
-
-    /// Returns the answer, unless the server is unreachable or its whitelist refuses the command.
-    pub(super) fn try_send(&self, command: &str, timeout: Duration) -> Option<String> {
-        self.send(command, timeout).ok().filter(|text| !text.contains("is not executed because"))
-    }
-}
 
 /// Whether a line has a TLS port and no plaintext port.
 pub(super) fn is_tls_only(member: &Member) -> bool {

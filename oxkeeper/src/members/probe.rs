@@ -4,7 +4,7 @@
 //! ZooKeeper 3.5, is asked for `/zookeeper/config` in a short session. ZooKeeper 3.4 allows `conf`,
 //! but lists its members neither there nor in a znode.
 
-use super::endpoints::Endpoint;
+use crate::endpoint::Endpoint;
 use crate::preflight::release::Build;
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_cli::servers::address::Address;

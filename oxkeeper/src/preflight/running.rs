@@ -101,7 +101,7 @@ impl RunningServer {
         let (executable, arguments) = process.arguments.split_first()?;
         let executable = Path::new(executable).file_name()?.to_str()?;
         let is_java = executable == "java";
-        let is_check = [crate::dry_run::FLAG, oxkeeper_server::CHECK_FLAG]
+        let is_check = [crate::preflight::FLAG, oxkeeper_server::CHECK_FLAG]
             .contains(&arguments.first()?.as_str());
         if is_check || !(is_java || executable.starts_with("oxkeeper")) {
             return None;
