@@ -9,7 +9,9 @@ mod actions;
 mod arguments;
 mod backup;
 
-use crate::{certs, history, manual, preflight, security, to_exit_code, wait_voters};
+use crate::common::output::to_exit_code;
+use crate::common::security;
+use crate::{certs, history, manual, preflight, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::Frontend;

@@ -12,7 +12,7 @@ mod security_settings;
 mod variables;
 mod zk_server;
 
-use crate::output::to_exit_code;
+use crate::common::output::to_exit_code;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::Frontend;
 use oxkeeper_config::environment;

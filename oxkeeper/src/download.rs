@@ -2,8 +2,8 @@
 //! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes
 //! verification.
 
-use crate::security;
-use crate::url::Url;
+use crate::common::security;
+use crate::common::url::Url;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::http::{self, Response};

@@ -8,8 +8,8 @@ mod json;
 mod location;
 mod text;
 
-use crate::calendar::LocalZone;
-use crate::{output, point_in_time};
+use crate::common::calendar::LocalZone;
+use crate::common::{output, point_in_time};
 use clap::ArgMatches;
 use downloads::Downloads;
 use location::Location;

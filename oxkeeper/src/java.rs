@@ -1,8 +1,9 @@
 //! Emulates the main classes of ZooKeeper's tools, with their options, output and exit codes, so
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
-use crate::calendar::LocalZone;
-use crate::{output, point_in_time, security, to_exit_code};
+use crate::common::calendar::LocalZone;
+use crate::common::output::to_exit_code;
+use crate::common::{output, point_in_time, security};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_cli::servers::address::Address;

@@ -3,9 +3,13 @@
 //! - `oxkeeper <subcommand> ...`: to the table in [`commands`].
 //! - `oxkeeper [-D...] [-cp ...] org.apache.zookeeper.<class> ...`: to [`java`], for scripts that
 //!   call this binary in place of `java`.
-//! - `oxkeeper --preflight ...`: to [`dry_run`].
+//! - `oxkeeper --preflight ...`: to [`preflight::dry_run`].
 //! - Under the name of a script of the container image: to [`container`].
 //! - Everything else, such as `oxkeeper zoo.cfg` or `oxkeeper 2181 /data`, starts a server.
+//!
+//! The modules form layers, which a test enforces. [`common`] and [`ensemble`] have what several
+//! tools share, and import no tool. Each tool has a module above them. [`java`], [`container`] and
+//! [`commands`] call the tools; small commands are implemented in [`commands`] itself.
 
 #![forbid(unsafe_code)]
 
@@ -14,33 +18,25 @@
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        let _ = writeln!($crate::output::stdout(), $($text)*);
+        let _ = writeln!($crate::common::output::stdout(), $($text)*);
     }};
 }
 
 mod bench;
-mod calendar;
 mod certs;
 mod commands;
+mod common;
 mod container;
 mod download;
-mod dry_run;
-mod electorate;
-mod endpoint;
+mod ensemble;
 mod history;
 mod java;
-mod locate;
 mod manual;
-mod members;
-mod output;
-mod point_in_time;
 mod preflight;
-mod security;
 mod status;
-mod url;
 mod wait_voters;
 
-use crate::output::to_exit_code;
+use crate::common::output::to_exit_code;
 use oxkeeper_base::failure::EXIT_INVALID_INVOCATION;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::jvm;
@@ -96,7 +92,7 @@ fn main() -> ExitCode {
         return code;
     }
     if arguments.first().is_some_and(|first| first == preflight::FLAG) {
-        return to_exit_code(dry_run::run(&arguments[1..]));
+        return to_exit_code(preflight::dry_run::run(&arguments[1..]));
     }
 
     // An argument file may contain the main class. If it cannot be read, a tool must not run

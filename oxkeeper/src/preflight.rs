@@ -1,16 +1,17 @@
 //! `oxkeeper preflight zoo.cfg`: checks, without changing anything, whether a server would start
-//! with this configuration and data. [`super::members`] checks the rest of the ensemble.
+//! with this configuration and data. [`members`] checks the rest of the ensemble.
 
 mod admin_server;
 mod clickhouse;
 mod data_files;
 mod digests;
+pub(crate) mod dry_run;
 mod hbase_site;
 mod java_only;
 mod limits;
 mod log_appenders;
+mod members;
 mod own_ports;
-pub(crate) mod release;
 mod replacement;
 mod report;
 mod rollback;
@@ -19,9 +20,9 @@ pub(crate) mod settings;
 
 pub(crate) use report::Report;
 
-use crate::locate::directories_of;
-use crate::members::{self, ServerReports};
-use crate::security;
+use crate::common::locate::directories_of;
+use crate::common::security;
+use members::ServerReports;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};
@@ -34,7 +35,7 @@ use report::code_of;
 use running::RunningServer;
 use std::path::Path;
 
-/// The first argument that selects [`crate::dry_run`].
+/// The first argument that selects [`dry_run`].
 pub(crate) const FLAG: &str = "--preflight";
 
 /// Prints the warnings that a start would log.

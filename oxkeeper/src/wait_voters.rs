@@ -4,7 +4,7 @@
 //! It reads only the metrics port, so it needs no credentials. It does not fail for an ensemble
 //! that is down, because the upgrade that it would block may be the repair.
 
-use crate::url::Url;
+use crate::common::url::Url;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::http;

@@ -2,9 +2,10 @@
 //! exit code. Larger subcommands have their own modules.
 
 use super::{SUBCOMMANDS, command_of, root_command};
-use crate::calendar::LocalZone;
-use crate::locate::directories_of;
-use crate::{bench, java, locate, manual, output, point_in_time, preflight};
+use crate::common::calendar::LocalZone;
+use crate::common::locate::directories_of;
+use crate::common::{locate, output, point_in_time};
+use crate::{bench, java, manual, preflight};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use oxkeeper_base::escape::{Escaped, Notation};

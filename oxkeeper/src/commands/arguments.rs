@@ -1,6 +1,6 @@
 //! The arguments and help texts of the subcommands, a function for each.
 
-use crate::{point_in_time, security};
+use crate::common::{point_in_time, security};
 use clap::{Arg, ArgAction, Command, value_parser};
 use std::path::PathBuf;
 

@@ -1,9 +1,10 @@
 //! `oxkeeper backup` and `oxkeeper restore`. [`crate::download`] takes backups over the network.
 
 use super::actions::{directories, path, text, zxid};
-use crate::calendar::LocalZone;
-use crate::locate::{self, directories_of};
-use crate::{download, point_in_time};
+use crate::common::calendar::LocalZone;
+use crate::common::locate::{self, directories_of};
+use crate::common::point_in_time;
+use crate::download;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::terminal::progress::Progress;

@@ -5,7 +5,8 @@
 
 use super::Variable;
 use super::variables::is_yes;
-use crate::{java, security};
+use crate::common::security;
+use crate::java;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties::escape_value;

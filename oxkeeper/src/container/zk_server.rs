@@ -4,8 +4,10 @@ use super::{
     Variable, client_tls, named_file, other_images, security_settings, server_auth_options,
     sourced_variables,
 };
-use crate::locate::{self, StatusTarget};
-use crate::{java, security, to_exit_code};
+use crate::common::locate::{self, StatusTarget};
+use crate::common::output::to_exit_code;
+use crate::common::security;
+use crate::java;
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::query;

@@ -4,8 +4,8 @@
 //! while `--before` takes the newest earlier one and warns that changes may be missing.
 
 use super::{export, text};
-use crate::calendar::LocalZone;
-use crate::point_in_time;
+use crate::common::calendar::LocalZone;
+use crate::common::point_in_time;
 use clap::ArgMatches;
 use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_base::failure::Failure;

@@ -1,8 +1,8 @@
 //! Prints a past subtree in the format of `oxkeeper cli import`.
 
 use super::{json, to_driver_acl};
-use crate::calendar::LocalZone;
-use crate::output;
+use crate::common::calendar::LocalZone;
+use crate::common::output;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::formats::export;

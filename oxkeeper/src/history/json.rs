@@ -3,7 +3,7 @@
 //! in milliseconds.
 
 use super::{Printer, masked};
-use crate::calendar::LocalZone;
+use crate::common::calendar::LocalZone;
 use oxkeeper_cli::{escape_controls, formats::export};
 use oxkeeper_history::{
     Action, Cause, Client, CloseReason, Data, Entry, Event, Gap, Kind, Line, SessionActivity,

@@ -4,7 +4,7 @@
 //! Files that were set aside are named `oxkeeper.aside.*`. A label identifies one set of them, and
 //! `--aside LABEL` selects it.
 
-use crate::locate::directories_of;
+use crate::common::locate::directories_of;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_datadir::earlier;

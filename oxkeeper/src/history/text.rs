@@ -2,7 +2,7 @@
 //! so that data cannot be mistaken for a row.
 
 use super::{Printer, masked};
-use crate::calendar::LocalZone;
+use crate::common::calendar::LocalZone;
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
 use oxkeeper_cli::{formats::export, permissions};
 use oxkeeper_history::{

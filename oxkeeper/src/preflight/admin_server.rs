@@ -1,6 +1,6 @@
 //! Warns if a migration from ZooKeeper 3.10, whose AdminServer is off by default, would open it.
 
-use super::release::Release;
+use crate::ensemble::release::Release;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 
 const WARNING: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the AdminServer by \

@@ -2,7 +2,7 @@
 //! an epoch, which no checksum or zxid reveals.
 
 use super::Report;
-use crate::calendar::LocalZone;
+use crate::common::calendar::LocalZone;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_datadir::restore::{self, Point};
 use oxkeeper_proto::Zxid;

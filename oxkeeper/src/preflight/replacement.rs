@@ -5,7 +5,7 @@
 
 use super::running::{Entries, RunningServer, parse_zoo_cfg};
 use super::{Report, hbase_site, limits};
-use crate::members::ServerReports;
+use crate::preflight::members::ServerReports;
 use oxkeeper_config::table::{self, OptionRow, Scope, Status};
 use oxkeeper_config::{ServerConfig, mask_key};
 use std::path::Path;

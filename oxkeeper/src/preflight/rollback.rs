@@ -11,9 +11,9 @@ mod sasl;
 mod tls;
 mod values;
 
-use super::release::Release;
 use super::replacement;
 use super::running::{Entries, parse_zoo_cfg};
+use crate::ensemble::release::Release;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::path::Path;

@@ -2,7 +2,7 @@
 //! options that preserve a default which has changed since that release.
 
 use super::Report;
-use super::release::{Build, Release};
+use crate::ensemble::release::{Build, Release};
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::ops::Range;

@@ -4,7 +4,7 @@ use super::responses::{Responses, State};
 use super::split_brain::Conflict;
 use super::table;
 use super::voters::{FaultTolerance, Standing, Voters};
-use crate::electorate;
+use crate::ensemble::electorate;
 use oxkeeper_cli::servers::health::{self, Health};
 use oxkeeper_cli::servers::srvr::Srvr;
 use serde_json::{Value, json};

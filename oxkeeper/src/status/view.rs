@@ -2,7 +2,7 @@
 //! Oxkeeper reports all of it in `hlth`. ZooKeeper needs extra queries for its id and members, and
 //! its followers never report their leader.
 
-use crate::members::probe;
+use crate::ensemble::probe;
 use oxkeeper_admin_api::health::{self, Health};
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::srvr::Srvr;

@@ -4,7 +4,7 @@
 
 use super::responses::Responses;
 use super::{cluster, view};
-use crate::electorate::Electorate;
+use crate::ensemble::electorate::Electorate;
 use oxkeeper_admin_api::health::{Health, Member, Quorum};
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_monitor::health::Kind;

@@ -1,7 +1,7 @@
 //! Checks the JAAS file, and the mechanism that it selects.
 
 use super::Rollback;
-use crate::preflight::release::Release;
+use crate::ensemble::release::Release;
 use oxkeeper_config::ZooKeeperVersion::V3_9;
 use oxkeeper_java_text::properties::is_utf16;
 use oxkeeper_java_text::system;

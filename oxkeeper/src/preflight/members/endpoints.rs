@@ -1,7 +1,7 @@
 //! Finds the client ports on which `preflight` can query each member. An ensemble may mix plaintext
 //! and TLS-only members, so the TLS settings belong to the port.
 
-use crate::endpoint::Endpoint;
+use crate::ensemble::endpoint::Endpoint;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;

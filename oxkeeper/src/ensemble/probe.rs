@@ -4,8 +4,8 @@
 //! ZooKeeper 3.5, is asked for `/zookeeper/config` in a short session. ZooKeeper 3.4 allows `conf`,
 //! but lists its members neither there nor in a znode.
 
-use crate::endpoint::Endpoint;
-use crate::preflight::release::Build;
+use crate::ensemble::endpoint::Endpoint;
+use crate::ensemble::release::Build;
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::srvr::Srvr;
@@ -44,7 +44,7 @@ pub(crate) struct ServerInfo {
 impl ServerInfo {
     /// Returns whether `config` may be outdated. After its `server.N` lines were edited, a
     /// ZooKeeper leader keeps the old ones in an unversioned `/zookeeper/config`.
-    pub(super) fn may_have_stale_config(&self) -> bool {
+    pub(crate) fn may_have_stale_config(&self) -> bool {
         let is_from_znode = self.options.is_empty();
         let is_unversioned = self.config.as_ref().is_ok_and(|config| config.version == 0);
         self.build.is_some() && self.mode == "leader" && is_from_znode && is_unversioned
@@ -60,7 +60,7 @@ pub(crate) struct ProbeFailure {
 }
 
 /// Asks a member on the first of these client ports that responds.
-pub(super) fn query_member(
+pub(crate) fn query_member(
     member: &Member,
     endpoints: &[Endpoint],
 ) -> Result<ServerInfo, ProbeFailure> {

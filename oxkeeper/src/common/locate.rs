@@ -113,7 +113,7 @@ pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     ] {
         text.extend([name.as_bytes(), b"=", &quoted(&value), b"\n"].concat());
     }
-    crate::output::stdout().write_all(&text)?;
+    crate::common::output::stdout().write_all(&text)?;
 
     match read?.data_dir {
         Some(_) => Ok(0),

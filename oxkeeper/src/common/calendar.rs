@@ -1,5 +1,5 @@
 //! Formats timestamps in the local time zone, as ISO 8601 or as ZooKeeper's tools do.
-//! [`crate::point_in_time`] can parse all of these formats.
+//! [`crate::common::point_in_time`] can parse all of these formats.
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;

@@ -2,7 +2,7 @@
 //! parser covers ISO 8601, Java's formats, `date`, HTTP and the console.
 
 use super::{Error, is_number};
-use crate::calendar::LocalZone;
+use crate::common::calendar::LocalZone;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
 

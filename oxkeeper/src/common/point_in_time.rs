@@ -3,7 +3,7 @@
 
 mod date;
 
-use crate::calendar::LocalZone;
+use crate::common::calendar::LocalZone;
 use jiff::{Span, SpanRelativeTo};
 use oxkeeper_datadir::txnlog::decode_long;
 use oxkeeper_history::Bound;

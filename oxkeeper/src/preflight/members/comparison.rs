@@ -110,7 +110,7 @@ fn format_member(member: Option<&Member>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::probe::parse_membership;
+    use crate::ensemble::probe::parse_membership;
 
     fn local() -> Config {
         parse_membership("server.1=a:2888:3888\nserver.2=b:2888:3888\n").unwrap()

@@ -4,13 +4,13 @@
 
 mod comparison;
 mod endpoints;
-pub(crate) mod probe;
 
-use crate::electorate::{self, Electorate};
-use crate::endpoint::Endpoint;
+use crate::common::security;
+use crate::ensemble::electorate::{self, Electorate};
+use crate::ensemble::endpoint::Endpoint;
+use crate::ensemble::probe::{self, ProbeFailure, ServerInfo};
+use crate::ensemble::release::{Build, Release};
 use crate::preflight::Report;
-use crate::preflight::release::{Build, Release};
-use crate::security;
 use comparison::{Difference, Unlisted};
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::servers::address::Address;
@@ -18,7 +18,6 @@ use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::{Kind, Severity};
 use oxkeeper_zab::{Member, Sid};
-use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
 
 /// The result of querying each member.
