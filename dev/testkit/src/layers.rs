@@ -31,10 +31,11 @@ pub fn assert_layers(package: &str, layers: &[&str]) {
     assert!(violations.is_empty(), "the layers of {package} are violated: {violations:#?}");
 }
 
-/// Returns the module of a file below `src`; `None` for the crate root and for other files.
+/// Returns the module of a file below `src`; `None` for a crate root and for other files.
 fn module_of(file: &str) -> Option<String> {
-    let stem = file.strip_suffix(".rs").filter(|stem| !["lib", "main"].contains(stem))?;
-    Some(stem.strip_suffix("/mod").unwrap_or(stem).replace('/', "::"))
+    let stem = file.strip_suffix(".rs")?;
+    let is_crate_root = ["lib", "main"].contains(&stem) || stem.starts_with("bin/");
+    (!is_crate_root).then(|| stem.replace('/', "::"))
 }
 
 fn check_table(layers: &[&str], sources: &[(String, String)]) -> Vec<String> {
@@ -204,10 +205,12 @@ mod tests {
     fn a_violation_in_a_package_is_reported() {
         let package = TemporaryDirectory::new();
         fs::create_dir_all(package.path.join("src/low")).unwrap();
+        fs::create_dir_all(package.path.join("src/bin")).unwrap();
         for (file, source) in [
             ("src/lib.rs", "pub use crate::high::High;"),
             ("src/high.rs", "use crate::low::Low;"),
-            ("src/low/mod.rs", "mod inner;"),
+            ("src/bin/tool.rs", "use crate::Tool;"),
+            ("src/low.rs", "mod inner;"),
             ("src/low/inner.rs", "use crate::high::High;"),
             ("src/low/page.html", "crate::high"),
         ] {

@@ -1,7 +1,7 @@
 //! Tests that imports run in one direction within each layered crate, and never through the
-//! re-exports of its `lib.rs`.
+//! re-exports of its `lib.rs`, and that all crates use one module style.
 
-use oxkeeper_testkit::assert_layers;
+use oxkeeper_testkit::{assert_layers, manual};
 
 /// Each package's directory and its layers, lowest first. [`assert_layers`] has the rules.
 const PACKAGES: &[(&str, &[&str])] = &[
@@ -60,6 +60,75 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "lifecycle",
         ],
     ),
+    (
+        "oxkeeper",
+        &[
+            "common::output",
+            "common::calendar",
+            "common::url",
+            "common::security",
+            "common::locate",
+            "common::point_in_time",
+            "ensemble::release",
+            "ensemble::endpoint",
+            "ensemble::probe",
+            "ensemble::electorate",
+            "bench",
+            "certs",
+            "download",
+            "history",
+            "manual",
+            "preflight",
+            "status",
+            "wait_voters",
+            "java",
+            "container",
+            "commands",
+        ],
+    ),
+    (
+        "compat-tests",
+        &[
+            "support::once_map",
+            "support::paths",
+            "support::jdk",
+            "support::released",
+            "support",
+            "clients::mask",
+            "clients::wire",
+            "clients::connection",
+            "clients::client",
+            "clients::http",
+            "clients::four_letter",
+            "clients::c_library",
+            "servers::subject",
+            "servers::tools",
+            "servers::reload",
+            "servers::kdc",
+            "servers::client_security",
+            "servers::ensemble",
+            "servers::quorum_security",
+            "environment::network",
+            "environment::small_disk",
+            "environment::strace",
+            "loads::load",
+            "loads::recorded_load",
+            "loads::writer",
+            "loads::background",
+            "checkers::consistency",
+            "checkers::assertions",
+            "comparisons::script_runner",
+            "comparisons::scripts",
+            "comparisons::random",
+            "comparisons::directory",
+            "drills::guide",
+            "drills::hadoop_guide",
+            "drills::interrupted_election",
+            "drills",
+            "measurements::faults",
+            "measurements::waits",
+        ],
+    ),
 ];
 
 #[test]
@@ -67,4 +136,15 @@ fn modules_depend_only_on_lower_layers() {
     for (package, layers) in PACKAGES {
         assert_layers(package, layers);
     }
+}
+
+#[test]
+fn no_source_directory_has_a_mod_rs() {
+    let directories = ["capi", "compat-tests", "crates", "dev", "oxkeeper", "server"];
+    let files = directories.into_iter().flat_map(manual::files);
+    let sources: Vec<String> = files.filter(|file| file.contains("/src/")).collect();
+    assert!(sources.iter().any(|file| file == "server/src/lib.rs"));
+
+    let found: Vec<_> = sources.iter().filter(|file| file.ends_with("/mod.rs")).collect();
+    assert!(found.is_empty(), "use name.rs beside name/ instead of {found:#?}");
 }
