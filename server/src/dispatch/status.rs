@@ -58,7 +58,7 @@ impl SharedStatus {
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == Status::Stopping as u8
+        self.0.load(Ordering::SeqCst) == Status::Stopping as u8
     }
 }
 
