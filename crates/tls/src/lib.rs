@@ -3,9 +3,9 @@
 //! [`Options::read`] takes the options `ssl.*` or `ssl.quorum.*`; [`Context::open`] reads the
 //! stores that they name and follows their changes; [`Context::accept`] and [`Context::dial`] make
 //! a [`Session`], a state machine over byte buffers. Sockets, threads and time limits are the
-//! caller's. The example `echo` shows all of it. After the handshake [`Session::into_records`]
-//! gives the encryption layer of an `oxkeeper_net::Stream`, which is faster.
-//! `docs/internals/tls.md` describes the design for auditors.
+//! caller's. After the handshake [`Session::into_records`] gives the encryption layer of an
+//! `oxkeeper_net::Stream`, which is faster. `docs/internals/tls.md` describes the design for
+//! auditors.
 
 #![forbid(unsafe_code)]
 
