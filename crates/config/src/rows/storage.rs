@@ -74,7 +74,8 @@ options! {
         status: Supported(Set(|c, v| c.storage.db_autocreate = v.bool())),
     }
 
-    /// Maintains a digest of the tree, writes it to the transaction log and checks it.
+    /// Maintains a digest of the tree, writes it to the transaction log and checks it. Without
+    /// digests, a server may not notice a lost log, and then serves incomplete data.
     "digest.enabled" => {
         scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.nodes.digest_enabled = v.bool())),

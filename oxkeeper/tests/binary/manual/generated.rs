@@ -32,7 +32,7 @@ const METRICS: &str = "\
 # Metrics
 
 These are the metrics of the `/metrics` endpoint. [Monitoring](../operate/monitor.md) explains how to
-scrape them, and which ones to alert on.
+scrape them.
 
 Names without the prefix `oxkeeper_` are those of ZooKeeper 3.9, plus `op_count_*` and `ttl_node_*` of
 3.10. The four-letter command `mntr` reports them with the prefix `zk_`. There are no JVM metrics;
@@ -42,6 +42,17 @@ Quantiles cover the time since a scrape at least ten minutes ago, or else since 
 Some metrics exist only in an ensemble, on the leader, or with
 rate limits. The `*_per_namespace` metrics have the label `key`. They cover the first 4,096 top-level
 znodes with names of at most 512 bytes, and the log warns about any others.
+
+## Alert thresholds
+
+- `up` or `oxkeeper_serving` is 0, or `oxkeeper_findings` is above 0, for a minute.
+- The leader's `synced_followers` is below `quorum_size` minus 1.
+- `outstanding_requests` exceeds 500 for two minutes.
+- The 99th percentile exceeds 1,000 ms for `updatelatency`, or 0.5 s for the stage `log_sync`.
+- `digest_mismatches_count` grows.
+- `open_file_descriptor_count` exceeds 85 % of `max_file_descriptor_count`.
+- `connection_rejected` grows by over 10 in five minutes.
+- A disk's `oxkeeper_limit_left_seconds` stays below four hours for 16 minutes.
 ";
 
 fn assert_current(name: &str, text: &str) {
