@@ -19,8 +19,11 @@ const PUBLISHED: &[(&str, &str)] = &[
     ("3 voters/40 x (write, 100 kB read)/follower", "40 pipelined writes and 100 kB reads"),
     ("3 voters/leader killed/follower", "Write while the leader crashes"),
     ("3 voters/leader stopped/follower", "Write while the leader stops"),
-    ("3 voters/rejoin/follower", "Rejoin of a crashed follower"),
-    ("dataLogDir/rejoin/leader", "Rejoin of a crashed leader, with `dataLogDir`"),
+    ("3 voters/rejoin/follower", "Rejoin of a crashed follower (up to 8 fsyncs)"),
+    (
+        "dataLogDir/rejoin/leader",
+        "Rejoin of a crashed leader, with `dataLogDir` (up to 13 round trips)",
+    ),
 ];
 
 /// Replaces the marked table of the performance page. A worse row is published too, in bold.

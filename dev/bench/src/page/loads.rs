@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 const SAMPLE_DURATION: Duration = Duration::from_secs(2);
 
-pub(super) const WARM_UP: &str = "Warm-up";
+const WARM_UP: &str = "Warm-up";
 /// The warm-up of servers without a JIT compiler, for each load.
 const WARM_UP_PER_LOAD: Duration = Duration::from_millis(300);
 /// The time in which a JVM sees each load once. A new kind of request makes it discard compiled

@@ -10,7 +10,7 @@ use super::{ECHO, OXKEEPER, ROUNDS, TUNED_NETTY, TUNED_NIO, ZOOKEEPER};
 use crate::java::{TUNED_FLAGS, Tuning};
 use crate::metric::Metric;
 use crate::report::{
-    Samples, append_range, as_printed, distinct, median, number, significant, table, with_range,
+    Samples, append_range, as_printed, distinct, median, number, significant, table,
 };
 
 /// The name of a pair of markers, and the text between them.
@@ -105,7 +105,6 @@ fn performance(samples: &Samples) -> Vec<Section> {
     let conditions = distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n");
     vec![
         ("conditions", conditions),
-        ("noise", format!("{} {}", warm_ups(samples), slowest_fsyncs(samples))),
         ("tuning", tuning()),
         ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &rates)),
         ("latency", tuned.table("Median write latency, µs", Metric::P50Us, &one_client)),
@@ -134,30 +133,6 @@ fn large_tree(samples: &Samples) -> String {
 fn tuning() -> String {
     let [nio, netty] = [Tuning::Nio, Tuning::Netty].map(Tuning::transport_flag);
     format!("```text\n{}\n{nio}  # NIO only\n{netty}  # Netty only\n```", TUNED_FLAGS.join("\n"))
-}
-
-/// Tells how far the JIT compilers were from quiet when the samples began.
-fn warm_ups(samples: &Samples) -> String {
-    let samples = samples.of_workload(WARM_UP);
-    let [seconds, percent] = [Metric::Seconds, Metric::CompilerPercent].map(|metric| {
-        let values =
-            samples.servers().into_iter().flat_map(|it| samples.values(it, metric.title()));
-        with_range(&values.collect::<Vec<_>>(), number)
-    });
-    format!(
-        "ZooKeeper's warm-ups took {seconds} s, and ended with its JIT compilers at {percent} % of \
-         a core."
-    )
-}
-
-/// Tells how far the disk has disturbed the published samples.
-fn slowest_fsyncs(samples: &Samples) -> String {
-    let [zookeeper, oxkeeper] = [ZOOKEEPER, OXKEEPER]
-        .map(|server| with_range(&samples.values(server, Metric::SlowestFsyncMs.title()), number));
-    format!(
-        "The slowest fsync per sample took {zookeeper} ms beside ZooKeeper, and {oxkeeper} ms \
-         beside Oxkeeper."
-    )
 }
 
 /// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper's best.
