@@ -57,26 +57,20 @@ fn readme(samples: &Samples) -> Vec<Section> {
         let factor = factor(as_printed(median(&zookeeper)), as_printed(median(&oxkeeper)), metric);
         (label, vec![layout.cell(&zookeeper), layout.cell(&oxkeeper), factor])
     });
-    vec![("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Difference"], rows))]
+    vec![("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Oxkeeper is"], rows))]
 }
 
-/// Describes Oxkeeper's figure relative to ZooKeeper's, as in `55× shorter`.
+/// Describes Oxkeeper's figure relative to ZooKeeper's, as in `55× better`.
 fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
-    let [lower, higher] = match metric {
-        Metric::Milliseconds | Metric::P50Us => ["shorter", "longer"],
-        Metric::PerSecond | Metric::Disconnected => ["fewer", "more"],
-        _ => ["less", "more"],
-    };
-    let (factor, word) = if oxkeeper < zookeeper {
-        (zookeeper / oxkeeper, lower)
-    } else {
-        (oxkeeper / zookeeper, higher)
-    };
+    let is_lower = oxkeeper < zookeeper;
+    let factor = if is_lower { zookeeper / oxkeeper } else { oxkeeper / zookeeper };
+    let is_lower_better = metric != Metric::PerSecond;
+    let word = if is_lower == is_lower_better { "better" } else { "worse" };
 
     if factor.is_nan() {
         "-".to_owned()
     } else if oxkeeper == 0.0 {
-        format!("{} {lower}", number(zookeeper))
+        format!("{word} by {}", number(zookeeper))
     } else if factor < 1.05 {
         "the same".to_owned()
     } else {
@@ -230,7 +224,7 @@ mod tests {
         samples.record(SYNC_READS.title, ECHO, Ok(vec![(Metric::PerSecond, 90.0)]));
 
         let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
-        for row in ["| 40 | 80 | 2.0× more |", "| 50 | 25 | 2.0× fewer |", "| 3 | 9 | 3.0× more |"]
+        for row in ["| 40 | 80 | 2.0× better", "| 50 | 25 | 2.0× worse", "| 3 | 9 | 3.0× worse"]
         {
             assert!(readme.contains(row), "{row}: {readme}");
         }
@@ -250,11 +244,11 @@ mod tests {
 
     #[test]
     fn the_readme_gives_one_factor_and_its_direction() {
-        assert_eq!(factor(1420.0, 25.6, Metric::Milliseconds), "55× shorter");
-        assert_eq!(factor(5.81, 18.9, Metric::ServerCpuMs), "3.3× more");
-        assert_eq!(factor(300.0, 100.0, Metric::PerSecond), "3.0× fewer");
+        assert_eq!(factor(1420.0, 25.6, Metric::Milliseconds), "55× better");
+        assert_eq!(factor(5.81, 18.9, Metric::ServerCpuMs), "3.3× worse");
+        assert_eq!(factor(300.0, 100.0, Metric::PerSecond), "3.0× worse");
         assert_eq!(factor(100.0, 101.0, Metric::PerSecond), "the same");
-        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "16 fewer");
+        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "better by 16");
         assert_eq!(factor(f64::NAN, 0.0, Metric::Disconnected), "-");
     }
 }
