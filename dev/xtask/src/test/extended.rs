@@ -84,6 +84,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("security::secure_quorum", 1, 5, 2),
     ("storage::data_directories", 2, 2, 2),
     ("storage::drills", 2, 6, 1),
+    ("storage::snapshot_schedule", 1, 2, 1),
     ("tools::cli", 1, 1, 2),
     ("tools::history", 2, 1, 1),
     // Their ignored tests compare ZooKeeper with itself.
