@@ -66,6 +66,12 @@ impl Election {
                 > (decision.election_epoch, self.rank(&decision))
     }
 
+    /// Returns whether a notification votes, in this round, for a candidate that this server avoids
+    /// as unreachable.
+    pub(crate) fn is_for_avoided(&self, notification: &Notification) -> bool {
+        notification.election_epoch == self.round && self.exclusions.is_avoided(notification.leader)
+    }
+
     /// Returns whether a voter that supported the proposal now votes for a candidate that this
     /// server avoids as unreachable. The final wait must then be cancelled: the proposal may have
     /// lost its quorum with that voter, and both candidates would fail in every round.

@@ -31,7 +31,11 @@ impl Peer {
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
-                (!mutant!(ResignedLeaderAwaited)).then_some(RoleEnd::LeaderSteppedDown)
+                // A quorum that avoids the best candidate can elect a server that still votes for
+                // that candidate. This server's reply to the repeated vote tells it that it has won.
+                let is_unaware = !was_supporter && election.is_for_avoided(vote);
+                (!is_unaware && !mutant!(ResignedLeaderAwaited))
+                    .then_some(RoleEnd::LeaderSteppedDown)
             }
             // Another supporter has given up on the leader, and this server cannot connect either,
             // so it gives up too. The voters' connect timeouts differ. If each waited for its own,

@@ -172,6 +172,25 @@ fn an_elected_leader_that_a_required_voter_cannot_reach_is_replaced() {
 }
 
 #[test]
+fn a_quorum_elects_a_server_that_still_votes_for_the_leader_that_it_avoids() {
+    // Server 1 is a quorum by itself. Only its link to the leader stalls.
+    let mut config = three_voters();
+    config.groups = vec![(1, vec![Sid(1), Sid(2), Sid(3)])];
+    config.weights = [(Sid(1), 3), (Sid(2), 1), (Sid(3), 1)].into();
+    let mut cluster = Cluster::with_config(&config, None);
+    cluster.propose(2);
+    cluster.run(INTERVAL_MS);
+
+    cluster.delay_ms = 40;
+    cluster.black_holes.insert((2, 0));
+    cluster.propose(2);
+    cluster.run(30_000);
+
+    assert_eq!(cluster.roles(), [Role::Following, Role::Leading, Role::Following]);
+    assert!(cluster.peers.iter().all(|peer| peer.is_serving()));
+}
+
+#[test]
 fn an_unreachable_elected_leader_is_replaced_even_if_its_vote_is_needed() {
     for down in [None, Some(0)] {
         let mut cluster = with_unreachable_winner();
