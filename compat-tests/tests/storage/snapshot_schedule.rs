@@ -142,3 +142,32 @@ fn a_follower_gets_a_diff_although_the_newest_snapshot_is_of_a_smaller_tree() {
     ensemble.start(follower);
     assert_eq!(ensemble.synchronisation(leader, follower, &positions), Synchronisation::Diff);
 }
+
+#[test]
+#[ignore = "part of the release check"]
+fn a_tree_that_is_smaller_than_the_leaders_snapshot_is_not_postponed() {
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).with_sample_config_timeouts();
+    let mut ensemble = Ensemble::new("shrunk", &plan);
+    ensemble.start_with_leader(2);
+    ensemble.kill(0);
+    ensemble.remove_data(0);
+
+    let mut client = Client::connect(ensemble.address(2));
+    let paths = ["/a", "/b", "/c", "/d", "/e"];
+    for path in paths {
+        client.call_ok(&request::create(path, ""));
+        client.call_ok(&request::set_data(path, Some(&[b'x'; MEGABYTE]), -1));
+    }
+    grow_tree(&mut client, TREE_MEGABYTES);
+    let positions = ensemble.log_positions();
+    ensemble.start(0);
+    assert_eq!(ensemble.synchronisation(2, 0, &positions), Synchronisation::Snap);
+    Client::connect(ensemble.address(0)).sync();
+
+    for path in paths {
+        client.call_ok(&request::set_data(path, None, -1));
+    }
+    let positions = ensemble.log_positions();
+    exceed_snap_count(&mut client);
+    ensemble.wait_for_log(0, &positions, "Snapshotting");
+}

@@ -15,7 +15,7 @@ pub(crate) use snapshot_schedule::postponed_snapshot_bytes;
 
 use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
-use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::snapshots::{SnapshotRequests, estimate_snapshot_bytes};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::record_proposals;
 use crate::dispatch::log_work::{LogEntry, LogWork};
@@ -139,6 +139,8 @@ impl TransactionWriter {
                     LogWork::Step(step) => {
                         self.write_batch(&mut entries, &mut schedule)?;
                         self.step(step)?;
+                        // The step may have installed the leader's snapshot.
+                        schedule.record_tree_size(estimate_snapshot_bytes(&dispatcher.tree()));
                     }
                 }
             }

@@ -124,11 +124,18 @@ impl SnapshotSchedule {
         self.payload_bytes += entry.payload.len() as u64;
     }
 
+    /// Records the estimated size of a snapshot of the current tree.
+    pub(super) fn record_tree_size(&mut self, snapshot_bytes: u64) {
+        if let Some(limits) = &mut self.postponement {
+            limits.peak_snapshot_bytes = limits.peak_snapshot_bytes.max(snapshot_bytes);
+        }
+    }
+
     /// Returns for how many more transactions of the average length a snapshot of this size may be
     /// postponed.
     fn postponable_txns(&mut self, snapshot_bytes: u64) -> u64 {
-        let Some(limits) = &mut self.postponement else { return 0 };
-        limits.peak_snapshot_bytes = limits.peak_snapshot_bytes.max(snapshot_bytes);
+        self.record_tree_size(snapshot_bytes);
+        let Some(limits) = &self.postponement else { return 0 };
         let has_shrunk = snapshot_bytes * 10 < limits.peak_snapshot_bytes * 9;
         if has_shrunk || snapshot_bytes > limits.max_snapshot_bytes {
             return 0;
