@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | the followers disconnect | the leader steps down within a tick | immediately |
 //! | a vote arrives before the receiver is LOOKING | resent after 200 or 400 ms | resent in reply to a worse vote |
-//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree; 200 ms longer after every second split |
+//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree; 200 ms longer in even rounds after two splits |
 //! | a later round starts during that wait | ignored | joined |
 //! | reconnecting to a new leader | every 100 ms | after 10, 20, 40, 80, then 100 ms |
 //! | DNS does not answer | last address used after the resolver's timeout | after 250 ms |

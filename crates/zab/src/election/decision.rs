@@ -66,10 +66,10 @@ impl Election {
                 > (decision.election_epoch, self.rank(&decision))
     }
 
-    /// Returns whether a notification votes, in this round, for a candidate that this server avoids
-    /// as unreachable.
-    pub(crate) fn is_for_avoided(&self, notification: &Notification) -> bool {
-        notification.election_epoch == self.round && self.exclusions.is_avoided(notification.leader)
+    /// Returns whether a notification of this round has a vote that this server may not adopt.
+    pub(crate) fn is_for_excluded(&self, notification: &Notification) -> bool {
+        notification.election_epoch == self.round
+            && !self.exclusions.may_vote_for(&vote_of(notification, 0))
     }
 
     /// Returns whether a voter that supported the proposal now votes for a candidate that this
@@ -88,7 +88,7 @@ impl Election {
     pub(crate) fn record_changed_votes(&mut self) {
         let decided = self.vote().rank();
         if self.offers.iter().any(|(sid, (epoch, zxid))| (*epoch, *zxid, *sid) > decided) {
-            self.final_wait.record_split(self.round);
+            self.final_wait.record_split();
         }
     }
 

@@ -5,30 +5,26 @@
 //! distances so would every later one. A longer wait includes the vote.
 //!
 //! A server that waits longer than the others can make a round fail too, because they give up on a
-//! leader that is still LOOKING. So the extension is short, and applies to one round only.
+//! leader that is still LOOKING. So the extension is short, and applies to even rounds only, which
+//! are the same on all servers.
 
 /// What is added to the configured wait.
 const EXTENSION_MS: u64 = 200;
 
 #[derive(Debug, Default)]
 pub(super) struct FinalWait {
-    /// Whether a better vote has overturned a decision since the last extension.
-    has_split: bool,
-    /// The round in which the wait is extended.
-    extended_round: Option<i64>,
+    /// How often a better vote has overturned a decision since this server last served.
+    splits: u32,
 }
 
 impl FinalWait {
-    /// Extends the next round after every second split. A single one is common after a failure.
-    pub(super) fn record_split(&mut self, round: i64) {
-        if self.has_split {
-            self.extended_round = Some(round.wrapping_add(1));
-        }
-        self.has_split = !self.has_split;
+    pub(super) fn record_split(&mut self) {
+        self.splits = self.splits.saturating_add(1);
     }
 
+    /// Extends no round after a single split, which is common after a failure.
     pub(super) fn extension_ms(&self, round: i64) -> u64 {
-        if self.extended_round == Some(round) { EXTENSION_MS } else { 0 }
+        if self.splits >= 2 && round % 2 == 0 { EXTENSION_MS } else { 0 }
     }
 }
 
@@ -37,17 +33,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_round_after_every_second_split_is_extended() {
+    fn after_two_splits_all_servers_extend_the_same_rounds() {
         let mut wait = FinalWait::default();
-        let mut extensions = Vec::new();
 
-        for round in 1..=8 {
-            extensions.push(wait.extension_ms(round));
-            if round <= 5 {
-                wait.record_split(round);
-            }
+        for expected in [[0; 4], [0, 200, 0, 200], [0, 200, 0, 200]] {
+            wait.record_split();
+            assert_eq!([5, 6, 7, 8].map(|round| wait.extension_ms(round)), expected);
         }
-
-        assert_eq!(extensions, [0, 0, 200, 0, 200, 0, 0, 0]);
     }
 }

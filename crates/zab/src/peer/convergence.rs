@@ -31,9 +31,10 @@ impl Peer {
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
-                // A quorum that avoids the best candidate can elect a server that still votes for
-                // that candidate. This server's reply to the repeated vote tells it that it has won.
-                let is_unaware = !was_supporter && election.is_for_avoided(vote);
+                // A quorum that excludes the best candidate can elect a server that still votes for
+                // it. This server's reply to that vote tells the winner that it has won.
+                let has_quorum = self.shared.quorum.is_reached(|sid| election.is_supporter(sid));
+                let is_unaware = election.is_for_excluded(vote) && (!was_supporter || has_quorum);
                 (!is_unaware && !mutant!(ResignedLeaderAwaited))
                     .then_some(RoleEnd::LeaderSteppedDown)
             }

@@ -1,6 +1,7 @@
 //! Three peers on links that are slow, distant, or drop large packets.
 
 use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS};
+use oxkeeper_proto::{EpochStarts, Milestone, Zxid};
 use oxkeeper_zab::lease::SessionLocation;
 use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
 use oxkeeper_zab::{
@@ -256,4 +257,39 @@ fn a_distant_voter_with_the_best_vote_does_not_split_every_election() {
         let elections = later_elections(&cluster);
         assert!(!cluster.roles().contains(&Role::Looking), "{winner_ms} ms: {elections:?}");
     }
+}
+
+#[test]
+fn a_distant_voter_is_elected_although_it_still_votes_for_a_foreign_member() {
+    let member = |sid| (Sid(sid), Member::participant("localhost", 2888, 3888));
+    let config = Config::majority((1..=5).map(member).collect());
+
+    let history = |epoch, counter| {
+        let last_zxid = Zxid::new(epoch, counter);
+        let last_committed = Some(Milestone::unmarked(last_zxid));
+        let epoch = epoch.into();
+        DurableState {
+            last_zxid,
+            accepted: epoch,
+            current: epoch,
+            last_committed,
+            ..DurableState::default()
+        }
+    };
+    let starts = [Zxid::new(1, 1), Zxid::new(5, 1)].map(Milestone::unmarked);
+    let foreign = DurableState { epoch_starts: EpochStarts::new(starts.into()), ..history(5, 3) };
+    let peer = |sid| {
+        let durable = if sid == 1 { foreign.clone() } else { history(2, 9) };
+        Peer::member(PeerOptions::new(Sid(sid)), config.clone(), durable, 0)
+    };
+
+    // Server 1 has stepped down before server 5 can learn that it lacks committed transactions.
+    let mut cluster = Cluster::from_peers((1..=5).map(peer).collect());
+    cluster.sends_snapshots = true;
+    cluster.delay_ms = 10;
+    cluster.distant.insert(4, 30);
+    cluster.run(5000);
+
+    let roles = [Role::Looking, Role::Following, Role::Following, Role::Following, Role::Leading];
+    assert_eq!(cluster.roles(), roles);
 }
