@@ -32,7 +32,8 @@ impl Peer {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
                 // A quorum that excludes the best candidate can elect a server that still votes for
-                // it. This server's reply to that vote tells the winner that it has won.
+                // it. This server's reply to that vote tells the winner that it has won. If the
+                // other supporters leave only afterwards, this one waits for its connect timeout.
                 let has_quorum = self.shared.quorum.is_reached(|sid| election.is_supporter(sid));
                 let is_unaware = election.is_for_excluded(vote) && (!was_supporter || has_quorum);
                 (!is_unaware && !mutant!(ResignedLeaderAwaited))
