@@ -95,6 +95,8 @@ impl Peer {
             self.shared.leases.lock().record_reachable(now_ms, from, true);
             self.record_joining_server(now_ms, from);
             self.adapt_heartbeat_timeout(now_ms, from, vote.election_epoch);
+        } else if vote.state == Some(PeerState::Leading) {
+            self.report_refused_leader(from, vote.zxid);
         }
 
         let was_supporter =

@@ -63,6 +63,21 @@ impl Peer {
         }
     }
 
+    /// Reports again that a running leader lacks what is committed here. This server does not try
+    /// that leader twice, so the obstacle of any attempt in between would otherwise remain.
+    pub(super) fn report_refused_leader(&mut self, leader: Sid, zxid: i64) {
+        let Some(election) = &self.election else { return };
+        if !self.is_looking() || !election.exclusions.lacks_commits(leader, zxid) {
+            return;
+        }
+
+        let obstacle = self.shared.lacking_commits(leader);
+        let is_waiting_for_restore = election.exclusions.restore_obstacle().is_some();
+        if self.shared.diagnostics.obstacle != Some(obstacle) && !is_waiting_for_restore {
+            self.shared.report_obstacle(obstacle);
+        }
+    }
+
     /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a
     /// ZooKeeper leader does not report it, and a standalone server does not check.
     pub fn is_stalled(&self) -> bool {

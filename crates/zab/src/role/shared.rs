@@ -143,6 +143,21 @@ impl Shared {
         self.diagnostics.obstacle = Some(obstacle);
     }
 
+    /// Returns the obstacle for a leader that lacks what is committed here.
+    pub(crate) fn lacking_commits(&self, leader: Sid) -> Obstacle {
+        // Right after a restore the whole log counts as committed (`unrestored-data-is-kept`). The
+        // leader may well have the restore point, so naming that would mislead.
+        let restore_point = self.history.epoch_starts().restore_point();
+        let committed = self.history.last_committed_on_disk().map(|committed| committed.zxid);
+        let committed = committed.filter(|zxid| Some(*zxid) != restore_point);
+        Obstacle::LeaderLacksCommits {
+            leader,
+            last: committed.unwrap_or(self.history.last_logged()),
+            is_committed: committed.is_some(),
+            epoch: self.epochs.current(),
+        }
+    }
+
     pub(crate) fn ticks_ms(&self, ticks: u32) -> u64 {
         u64::from(ticks) * self.options.tick_ms
     }

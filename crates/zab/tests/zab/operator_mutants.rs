@@ -5,7 +5,10 @@ use crate::cluster::{Cluster, three_voters};
 use oxkeeper_proto::{EpochStarts, Standing, Zxid};
 use oxkeeper_zab::Role::{Following, Leading, Looking};
 use oxkeeper_zab::membership::{Action, Answer, Answers, Membership};
-use oxkeeper_zab::{Config, DurableState, Member, Obstacle, Peer, PeerOptions, Sid};
+use oxkeeper_zab::{
+    Config, DurableState, Input, Member, Obstacle, Peer, PeerOptions, PeerState, Sid,
+    encode_notification,
+};
 
 /// An acknowledged write that the backup lacks.
 const LAST_WRITE: Zxid = Zxid::new(2, 9);
@@ -55,6 +58,32 @@ fn a_restored_majority_does_not_overwrite_the_remaining_member() {
     assert_eq!(cluster.peers[0].last_logged(), LAST_WRITE, "unrestored-data-is-kept");
     let waiting = cluster.peers[0].waiting(cluster.now_ms).unwrap();
     assert!(matches!(waiting.obstacle, Some(Obstacle::LeaderLacksCommits { .. })), "{waiting:?}");
+}
+
+#[test]
+fn a_refused_leader_is_reported_again_after_another_attempt_has_failed() {
+    let mut cluster = Cluster::from_peers(vec![crashed_member(1), restored(2), restored(3)]);
+    cluster.sends_snapshots = true;
+    cluster.paused.insert(0);
+    cluster.run(5000);
+    cluster.paused.clear();
+    cluster.run(5000);
+    let obstacle = |cluster: &Cluster| cluster.peers[0].waiting(cluster.now_ms).unwrap().obstacle;
+    let refusal = obstacle(&cluster);
+    assert!(matches!(refusal, Some(Obstacle::LeaderLacksCommits { leader: Sid(3), .. })));
+
+    // An outdated vote makes the member elect a follower, which does not answer.
+    cluster.blocked.insert(1);
+    cluster.muted.insert((2, 0));
+    let zxid = Zxid::new(1002, 0).0;
+    let message = encode_notification(PeerState::Looking, Sid(2), zxid, 9, 1002, "version=0");
+    cluster.peers[0].handle(cluster.now_ms, Input::Notification { from: Sid(2), message });
+    cluster.run(30_000);
+    assert_eq!(obstacle(&cluster), Some(Obstacle::Unreachable(Sid(2))));
+
+    cluster.muted.clear();
+    cluster.run(60_000);
+    assert_eq!(obstacle(&cluster), refusal);
 }
 
 /// The ensemble cannot tell this leader from a member that missed a second restore of the backup.

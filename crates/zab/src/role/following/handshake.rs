@@ -185,17 +185,7 @@ impl Following {
             return Ok(());
         }
 
-        // Right after a restore the whole log counts as committed (`unrestored-data-is-kept`). The
-        // leader may well have the restore point, so naming that would mislead.
-        let restore_point = shared.history.epoch_starts().restore_point();
-        let committed = shared.history.last_committed_on_disk().map(|committed| committed.zxid);
-        let committed = committed.filter(|zxid| Some(*zxid) != restore_point);
-        shared.report_obstacle(Obstacle::LeaderLacksCommits {
-            leader: self.leader,
-            last: committed.unwrap_or(shared.history.last_logged()),
-            is_committed: committed.is_some(),
-            epoch: shared.epochs.current(),
-        });
+        shared.report_obstacle(shared.lacking_commits(self.leader));
         Err(RoleEnd::LeaderLacksCommits)
     }
 
