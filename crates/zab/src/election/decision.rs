@@ -161,9 +161,12 @@ impl Election {
         // If nobody could reach this server as the leader, it also accepts a lower-ranked candidate
         // with the same epoch and zxid, since that candidate may need its vote. It does so only
         // while it still votes for itself in this round, so that it cannot switch back and forth.
+        // The candidate therefore needs weight in the active configuration: a voter that has not
+        // seen the proposed one supports no other, and the round would never end.
         let own = self.own_vote();
         let gives_way = self.is_first_proposal
             && self.exclusions.is_avoided(self.me)
+            && self.quorum.weight(vote.leader) != 0
             && (vote.peer_epoch, vote.zxid) == (own.peer_epoch, own.zxid);
         let outranks = self.rank(vote) > self.rank(&self.proposal);
         let is_preferred = outranks || (gives_way && vote.leader != self.me);

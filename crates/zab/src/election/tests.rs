@@ -678,16 +678,19 @@ fn a_tie_goes_to_the_server_with_weight_in_the_active_configuration() {
          version=5",
     );
     let next = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=6");
-    for me in [2, 3] {
+    for (me, was_unreachable) in [(2, false), (3, false), (2, true)] {
         let mut election = Election::new(Sid(me), false, ElectionOptions::default(), &now);
         election.set_config(&now, Some(&next));
+        if was_unreachable {
+            election.exclusions.record_unreachable(1000, Sid(me));
+        }
         election.start(1000, CANDIDATE);
         election.notification(
             1000,
             Sid(5 - me),
             notification(Looking, 5 - me, CANDIDATE.zxid, 1, 1),
         );
-        assert_eq!(election.vote().leader, Sid(2), "server {me}");
+        assert_eq!(election.vote().leader, Sid(2), "server {me}, {was_unreachable}");
     }
 }
 
