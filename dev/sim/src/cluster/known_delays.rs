@@ -69,6 +69,7 @@ impl KnownDelays {
             link.has_repeated_promise
                 && is_voter(link.learner.0)
                 && cluster.hosts[link.leader.0].is_elected()
+                && !cluster.has_new_promises_of_quorum(link.leader.0)
         };
         if is_overdue && cluster.links.values().any(is_uncounted) {
             self.extra_ms.insert(Counter::RepeatedPromise, joining_ms);
@@ -105,6 +106,18 @@ impl Host {
 }
 
 impl Cluster {
+    /// Returns whether a leader and its learners are a quorum without those that had accepted its
+    /// epoch before.
+    fn has_new_promises_of_quorum(&self, leader: usize) -> bool {
+        let counts = |link: &&Link| {
+            link.leader.0 == leader && link.open == [true; 2] && !link.has_repeated_promise
+        };
+        let learners = || self.links.values().filter(counts).map(|link| link.learner.0);
+        is_quorum_of(self.oracle.config(), |sid| {
+            learners().chain([leader]).any(|host| sid_of(host) == sid)
+        })
+    }
+
     /// Returns whether two voters that no quorum can join may win in turn, because a server that
     /// could lead is avoided too.
     fn may_avoid_viable_leader(&self) -> bool {
