@@ -13,11 +13,15 @@ impl Election {
     pub(super) fn decide_early(&mut self) {
         let agrees =
             |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
+        // After repeated splits, a better candidate may be absent only from this server's view.
+        // Each early decision would fail, and its new round would cancel that candidate's wait.
+        let is_absent = |sid: &Sid| {
+            (self.disconnected.contains(sid) || self.silent == Some(*sid))
+                && !self.final_wait.has_repeated_splits()
+        };
         if matches!(self.phase, Phase::Finalizing { .. })
             && self.proposal.leader == self.me
-            && self.voters.iter().all(|sid| {
-                agrees(sid) || self.disconnected.contains(sid) || self.silent == Some(*sid)
-            })
+            && self.voters.iter().all(|sid| agrees(sid) || is_absent(sid))
         {
             self.decide(self.proposal);
             self.notify_others();
@@ -161,8 +165,8 @@ impl Election {
         // If nobody could reach this server as the leader, it also accepts a lower-ranked candidate
         // with the same epoch and zxid, since that candidate may need its vote. It does so only
         // while it still votes for itself in this round, so that it cannot switch back and forth.
-        // The candidate therefore needs weight in the active configuration: a voter that has not
-        // seen the proposed one supports no other, and the round would never end.
+        // It therefore refuses a candidate whose weight is 0 in the active configuration: a voter
+        // that has not seen the proposed one ignores that vote, and the round would never end.
         let own = self.own_vote();
         let gives_way = self.is_first_proposal
             && self.exclusions.is_avoided(self.me)

@@ -22,9 +22,13 @@ impl FinalWait {
         self.splits = self.splits.saturating_add(1);
     }
 
-    /// Extends no round after a single split, which is common after a failure.
+    /// A single split is common after a failure, and changes nothing.
+    pub(super) fn has_repeated_splits(&self) -> bool {
+        self.splits >= 2
+    }
+
     pub(super) fn extension_ms(&self, round: i64) -> u64 {
-        if self.splits >= 2 && round % 2 == 0 { EXTENSION_MS } else { 0 }
+        if self.has_repeated_splits() && round % 2 == 0 { EXTENSION_MS } else { 0 }
     }
 }
 

@@ -33,8 +33,15 @@ impl Peer {
             !is_advancing || matches!(obstacle, Obstacle::LeaderLacksCommits { .. })
         });
 
-        let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(election_obstacle);
-        Some(Waiting { step, obstacle })
+        // While no election can succeed, no later attempt clears a failed connection.
+        let obstacle = match (earlier, election_obstacle()) {
+            (
+                Some(Obstacle::Unreachable(_) | Obstacle::RejectedByLeader(_)),
+                current @ Some(Obstacle::VoteUncounted(_) | Obstacle::OtherAddress { .. }),
+            ) => current,
+            (earlier, current) => earlier.or(current),
+        };
+        Some(Waiting { step, obstacle: self.obstacle_of_role(now_ms).or(obstacle) })
     }
 
     /// Returns what blocks the current role, if anything.

@@ -2,9 +2,12 @@
 //! pauses.
 
 use crate::cluster::{Cluster, INTERVAL_MS, SYNC_LIMIT, TICK_MS, three_voters};
+use oxkeeper_proto::Standing;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
-use oxkeeper_zab::{AfterTransfer, ElectionCause, Input, Peer, Role, Sid};
+use oxkeeper_zab::{
+    AfterTransfer, DurableState, ElectionCause, Input, Obstacle, Peer, PeerOptions, Role, Sid,
+};
 
 #[test]
 fn an_unresponsive_leader_is_abandoned_within_a_second() {
@@ -188,6 +191,44 @@ fn a_quorum_elects_a_server_that_still_votes_for_the_leader_that_it_avoids() {
 
     assert_eq!(cluster.roles(), [Role::Following, Role::Leading, Role::Following]);
     assert!(cluster.peers.iter().all(|peer| peer.is_serving()));
+}
+
+#[test]
+fn a_server_that_cannot_reach_the_best_candidate_lets_it_win() {
+    let peer =
+        |id| Peer::member(PeerOptions::new(Sid(id)), three_voters(), DurableState::default(), 0);
+    let mut cluster = Cluster::from_peers((1..=3).map(peer).collect());
+    cluster.delay_ms = 20;
+    cluster.distant.insert(1, 20);
+
+    // Only server 2 notices the broken link, so it needs no final wait, and server 3 does.
+    cluster.muted.extend([(1, 2), (2, 1)]);
+    cluster.peers[1].handle(0, Input::ElectionLink { peer: Sid(3), is_up: false });
+
+    // Server 1 hears server 2 first, and changes its vote before it learns that server 2 leads.
+    cluster.paused.insert(2);
+    cluster.run(50);
+    cluster.paused.clear();
+    cluster.run(5000);
+
+    assert_eq!(cluster.roles(), [Role::Following, Role::Looking, Role::Leading]);
+}
+
+#[test]
+fn a_voter_without_a_vote_is_reported_instead_of_an_earlier_failed_connection() {
+    let mut cluster = with_unreachable_winner();
+    cluster.paused.extend([1, 2]);
+    cluster.run(30_000);
+    let obstacle = |cluster: &Cluster| cluster.peers[0].waiting(cluster.now_ms).unwrap().obstacle;
+    assert_eq!(obstacle(&cluster), Some(Obstacle::Unreachable(Sid(3))));
+
+    let durable = DurableState { standing: Standing::Gap, ..DurableState::default() };
+    cluster.peers[2] = Peer::member(PeerOptions::new(Sid(3)), three_voters(), durable, 0);
+    cluster.paused.remove(&2);
+    cluster.peers[0].handle(cluster.now_ms, Input::ElectionLink { peer: Sid(2), is_up: false });
+    cluster.run(30_000);
+
+    assert_eq!(obstacle(&cluster), Some(Obstacle::VoteUncounted(Sid(3))));
 }
 
 #[test]
