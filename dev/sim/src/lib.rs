@@ -55,13 +55,13 @@
 //! - Every exit and failed start names a fault that was injected on that server
 //!   (`dev/sim/src/cluster/exits.rs`).
 //! - All servers converge once the faults are repaired, unless no quorum can elect a leader
-//!   (`dev/sim/src/cluster/stuck_runs.rs`).
+//!   (`dev/sim/src/cluster/stuck_runs.rs`), or a torn checksum stops a server that cannot be wiped.
 //!
 //! For a sample of faults, the simulator leaves the fault in place and checks that a connected
 //! quorum resumes committing (`dev/sim/src/cluster/recovery.rs`). It must do so within `syncLimit`
 //! plus two ticks and 5 s. If a server was joining, `initLimit` replaces `syncLimit`. Each broken
 //! path of a partial partition adds another 5 s, and `dev/sim/src/cluster/known_delays.rs` has
-//! three rare exceptions. Recovery is not timed with an oracle, a short epoch counter, bad files, a
+//! five rare exceptions. Recovery is not timed with an oracle, a short epoch counter, bad files, a
 //! full disk, a reload or a pending configuration.
 //!
 //! About half of the runs end with one isolated fault, to check a documented availability guarantee

@@ -9,6 +9,8 @@ const AVOIDANCE_MS: u64 = 60_000;
 
 /// The known delays that have occurred since a fault.
 pub(super) struct KnownDelays {
+    /// When the fault occurred.
+    began_ms: u64,
     /// The members that had no leader before the fault.
     leaderless: Vec<usize>,
     /// The servers that were elected, and did not serve yet, at the last observation.
@@ -23,7 +25,14 @@ impl KnownDelays {
     pub(super) fn new(cluster: &Cluster) -> Self {
         let hosts = 0..cluster.hosts.len();
         let leaderless = hosts.filter(|host| !cluster.hosts[*host].is_serving()).collect();
-        Self { leaderless, elected: Vec::new(), has_split: false, extra_ms: BTreeMap::new() }
+        let began_ms = cluster.now.mono_ms;
+        Self {
+            began_ms,
+            leaderless,
+            elected: Vec::new(),
+            has_split: false,
+            extra_ms: BTreeMap::new(),
+        }
     }
 
     /// Looks for delays. `is_overdue` says that the usual bound has passed.
@@ -71,7 +80,9 @@ impl KnownDelays {
                 && cluster.hosts[link.leader.0].is_elected()
                 && !cluster.has_new_promises_of_quorum(link.leader.0)
         };
-        if is_overdue && cluster.links.values().any(is_uncounted) {
+        let is_past_sync_limit =
+            cluster.now.mono_ms >= self.began_ms + u64::from(sync_limit) * tick_ms;
+        if is_past_sync_limit && cluster.links.values().any(is_uncounted) {
             self.extra_ms.insert(Counter::RepeatedPromise, joining_ms);
         }
 
@@ -110,7 +121,8 @@ impl Cluster {
     /// epoch before.
     fn has_new_promises_of_quorum(&self, leader: usize) -> bool {
         let counts = |link: &&Link| {
-            link.leader.0 == leader && link.open == [true; 2] && !link.has_repeated_promise
+            let works = link.open == [true; 2] && link.stalled == [false; 2];
+            link.leader.0 == leader && works && !link.has_repeated_promise
         };
         let learners = || self.links.values().filter(counts).map(|link| link.learner.0);
         is_quorum_of(self.oracle.config(), |sid| {
