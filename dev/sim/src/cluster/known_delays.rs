@@ -80,10 +80,12 @@ impl KnownDelays {
                 && cluster.hosts[link.leader.0].is_elected()
                 && !cluster.has_new_promises_of_quorum(link.leader.0)
         };
-        let is_past_sync_limit =
-            cluster.now.mono_ms >= self.began_ms + u64::from(sync_limit) * tick_ms;
-        if is_past_sync_limit && cluster.links.values().any(is_uncounted) {
-            self.extra_ms.insert(Counter::RepeatedPromise, joining_ms);
+        // Only the wait beyond syncLimit is excused, and only for as long as it lasts.
+        let sync_limit_at_ms = self.began_ms + u64::from(sync_limit) * tick_ms;
+        if let Some(waited_ms) = cluster.now.mono_ms.checked_sub(sync_limit_at_ms)
+            && cluster.links.values().any(is_uncounted)
+        {
+            self.extra_ms.insert(Counter::RepeatedPromise, waited_ms.min(joining_ms));
         }
 
         // Each failure before the fault has doubled the connect timeout.
