@@ -5,7 +5,8 @@
 //!
 //! Oxkeeper shortens the final wait for better votes in a compatible way. The candidate decides as
 //! soon as every connected voter agrees and announces LEADING; the others decide when they receive
-//! that. The wait only improves the choice and is not needed for safety.
+//! that. After repeated splits, it also waits for disconnected voters. The wait only improves the
+//! choice and is not needed for safety.
 //!
 //! A *round* is ZooKeeper's logical clock (`electionEpoch`). The *proposal* is the vote that this
 //! server currently supports. An *offer* is the epoch and last zxid with which a candidate stands

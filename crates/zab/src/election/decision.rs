@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 impl Election {
     /// Decides without a further wait if this server would lead and every voter agrees, is
-    /// disconnected or is the silent former leader. Nobody can then offer a better vote.
+    /// disconnected or is the silent former leader. Nobody can then offer a better vote. After
+    /// repeated splits, every voter must agree.
     pub(super) fn decide_early(&mut self) {
         let agrees =
             |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
