@@ -277,6 +277,8 @@ struct Link {
     has_successor: bool,
     /// Its learner had accepted the epoch before, so that its promise does not count.
     has_repeated_promise: bool,
+    /// The leader has received an ACK on it, so the synchronisation is over.
+    is_acknowledged: bool,
 }
 
 /// The faults of a run, each with the step before which it occurred.

@@ -338,6 +338,7 @@ impl Cluster {
                 activity_reports: VecDeque::new(),
                 has_successor: false,
                 has_repeated_promise: false,
+                is_acknowledged: false,
             },
         );
 
@@ -484,7 +485,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the sessions in a learner's answer to a PING.
+    /// Notes the stage of a learner's link, and takes the sessions in its answer to a PING.
     fn note_learner_report(&mut self, host: usize, id: u64, packet: &Packet) {
         if packet.kind == PacketKind::ACKEPOCH
             && let Some(link) = self.links.get_mut(&id)
@@ -494,6 +495,10 @@ impl Cluster {
                 packet.data.as_ref().is_some_and(|data| data.starts_with(&[0xff; 4]));
             link.has_repeated_promise =
                 is_uncounted && learner.peer().standing() == Standing::Whole;
+        }
+
+        if let (PacketKind::ACK, Some(link)) = (packet.kind, self.links.get_mut(&id)) {
+            link.is_acknowledged = true;
         }
 
         if !matches!(packet.kind, PacketKind::PING | PacketKind::SESSIONS | PacketKind::REVALIDATE)
