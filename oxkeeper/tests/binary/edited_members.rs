@@ -135,6 +135,34 @@ fn health_names_a_pending_configuration_and_the_runbook_discards_it() {
     assert_serves_alone(&mut ensemble);
 }
 
+#[test]
+fn a_member_that_had_missed_a_discarded_reconfiguration_shows_the_new_list() {
+    let mut ensemble = grown_ensemble();
+    ensemble.spawn(1);
+    ensemble.spawn(2);
+    ensemble.create(1, "/kept/before");
+    ensemble.connect(1).reconfig(None, Some("3"), None, -1).unwrap();
+    ensemble.create(2, "/kept/after");
+    ensemble.kill_all();
+
+    for id in [1, 2, 3] {
+        ensemble.configure(id, 3, RECONFIG);
+        fs::remove_file(ensemble.home(id).join("version-2/oxkeeper.members")).unwrap();
+    }
+    ensemble.spawn(1);
+    ensemble.spawn(2);
+    ensemble.create(1, "/kept/edited");
+    ensemble.spawn(3);
+    ensemble.create(3, "/kept/rejoined");
+
+    let shown = |id| {
+        let (data, _) = ensemble.connect(id).get("/zookeeper/config", false).unwrap();
+        String::from_utf8(data.unwrap()).unwrap()
+    };
+    assert_eq!(shown(1).matches("server.").count(), 3);
+    assert_eq!(shown(3), shown(1));
+}
+
 /// Runs a block of the runbook on server 1, the only survivor. Returns whether it has succeeded.
 fn run_step(ensemble: &Ensemble, step: usize) -> bool {
     let page = Page::read("docs/runbooks/no-quorum.md");

@@ -69,7 +69,11 @@ impl Core {
                 self.role = Role::Elected(Vec::new());
                 self.outputs.push_back(Output::CatchUp);
             }
-            RoleChange::Serve => self.become_learner(now, tree),
+            RoleChange::Serve => {
+                // The DIFF may have replayed a reconfiguration that an edited list has replaced.
+                self.set_config_node(now);
+                self.become_learner(now, tree);
+            }
         }
     }
 
