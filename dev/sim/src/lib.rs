@@ -45,7 +45,7 @@
 //! - A session's writes commit in order, and it reads the writes that it sent to the same server.
 //!   Reads after `sync` are linearizable.
 //! - An idle session lasts its timeout, and at most three ticks more unless a lease covers it. With
-//!   leases, a client is disconnected before its session expires (invariant
+//!   leases, a client that pings on time is disconnected before its session expires (invariant
 //!   `disconnect-before-expiry`, checked in `dev/sim/src/lease_checker.rs`).
 //! - A write is resubmitted after at most one leader failure, and nothing is proposed after a
 //!   leadership transfer has named the successor.
@@ -61,8 +61,8 @@
 //! quorum resumes committing (`dev/sim/src/cluster/recovery.rs`). It must do so within `syncLimit`
 //! plus two ticks and 5 s. If a server was joining, `initLimit` replaces `syncLimit`. Each broken
 //! path of a partial partition adds another 5 s, and `dev/sim/src/cluster/known_delays.rs` has
-//! five rare exceptions. Recovery is not timed with an oracle, a short epoch counter, bad files, a
-//! full disk, a reload or a pending configuration.
+//! six rare exceptions. Recovery is not timed with an oracle, a short epoch counter, bad files, a
+//! full disk, a reload, a pending configuration or a member that is refused after a restore.
 //!
 //! About half of the runs end with one isolated fault, to check a documented availability guarantee
 //! (`dev/sim/src/cluster/quiet_phase.rs`). For example, a 500 ms pause, one bad link or a slow

@@ -56,7 +56,7 @@ impl KnownDelays {
             return;
         }
 
-        // In these three cases initLimit replaces syncLimit.
+        // In these four cases initLimit replaces syncLimit.
         let MemberOptions { init_limit, sync_limit, tick_ms, .. } = cluster.options;
         let joining_ms = u64::from(init_limit - sync_limit) * tick_ms;
 
@@ -80,12 +80,24 @@ impl KnownDelays {
                 && cluster.hosts[link.leader.0].is_elected()
                 && !cluster.has_new_promises_of_quorum(link.leader.0)
         };
-        // Only the wait beyond syncLimit is excused, and only for as long as it lasts.
+
+        // A leader that has not seen a voter leave during its synchronisation still counts it.
+        let is_abandoned = |link: &Link| {
+            link.open == [true, false]
+                && !link.is_acknowledged
+                && is_voter(link.learner.0)
+                && cluster.hosts[link.leader.0].is_serving()
+        };
+
+        // For these two, only the wait beyond syncLimit is excused, and only while it lasts.
         let sync_limit_at_ms = self.began_ms + u64::from(sync_limit) * tick_ms;
-        if let Some(waited_ms) = cluster.now.mono_ms.checked_sub(sync_limit_at_ms)
-            && cluster.links.values().any(is_uncounted)
-        {
-            self.extra_ms.insert(Counter::RepeatedPromise, waited_ms.min(joining_ms));
+        if let Some(waited_ms) = cluster.now.mono_ms.checked_sub(sync_limit_at_ms) {
+            if cluster.links.values().any(is_uncounted) {
+                self.extra_ms.insert(Counter::RepeatedPromise, waited_ms.min(joining_ms));
+            }
+            if cluster.links.values().any(is_abandoned) {
+                self.extra_ms.insert(Counter::AbandonedSync, waited_ms.min(joining_ms));
+            }
         }
 
         // Each failure before the fault has doubled the connect timeout.

@@ -30,10 +30,7 @@ impl Cluster {
         }
 
         // As in ZooKeeper, a link that stalls in its handshake is noticed only after initLimit.
-        // That holds for the leader's end even if the learner has joined another leader since.
-        let is_joining = |link: &Link| {
-            !self.hosts[link.learner.0].is_serving() || (link.open[0] && !link.is_acknowledged)
-        };
+        let is_joining = |link: &Link| !self.hosts[link.learner.0].is_serving();
         let MemberOptions { init_limit, sync_limit, tick_ms, .. } = self.options;
         let limit = if self.links.values().any(is_joining) { init_limit } else { sync_limit };
         // Each broken path can make another winner unreachable.

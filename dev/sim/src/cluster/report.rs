@@ -109,6 +109,7 @@ counters! {
     JoinedPausedLeader 0 "excuse: slow recovery, joined a paused leader",
     GrownConnectTimeout 0 "excuse: slow recovery, grown connect timeout",
     RepeatedPromise 0 "excuse: slow recovery, epoch accepted before",
+    AbandonedSync 0 "excuse: slow recovery, voter left while synchronising",
     ReelectedAfterSplit 0 "excuse: slow recovery, blocked leader after a split vote",
     AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
     RefusedAfterRestore 0 "excuse: member wiped after a restore",
