@@ -48,6 +48,11 @@ impl Cluster {
     }
 }
 
+/// Returns the name that a file has once the installation of a snapshot is finished.
+pub(super) fn installed_name(name: &str) -> String {
+    name.trim_start_matches(oxkeeper_store::names::STAGED_PREFIX).replace(".adopted", "")
+}
+
 /// Returns whether a message has a file's whole name, and not only the beginning of another one.
 fn names_file(message: &str, name: &str) -> bool {
     let words = message.split(|it: char| !it.is_alphanumeric() && it != '.');
@@ -77,6 +82,17 @@ mod tests {
             [("log.3", true), ("log.2", false), ("log.14", false), ("snapshot.3", false)]
         {
             assert_eq!(names_gap_at(message, name), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_installation_renames_only_its_own_files() {
+        for (name, expected) in [
+            ("snapshot.5.adopted", "snapshot.5"),
+            ("oxkeeper.tmp.staged.log.6", "log.6"),
+            ("oxkeeper.aside.log.1.replaced-5", "oxkeeper.aside.log.1.replaced-5"),
+        ] {
+            assert_eq!(installed_name(name), expected);
         }
     }
 

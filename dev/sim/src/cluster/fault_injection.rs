@@ -1,6 +1,7 @@
 //! Draws faults and injects them into the ensemble.
 
 use super::*;
+use oxkeeper_store::names;
 use oxkeeper_zab::AfterTransfer;
 
 impl Cluster {
@@ -349,5 +350,10 @@ impl Cluster {
         disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;
         self.hosts[host].corrupt_files.push(name.clone());
+
+        // The next start finishes an interrupted snapshot installation before it reads the files.
+        if files.iter().any(|(_, name)| name == names::ADOPTION_PLAN) {
+            self.hosts[host].corrupt_files.push(exits::installed_name(name));
+        }
     }
 }
