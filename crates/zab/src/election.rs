@@ -781,12 +781,21 @@ impl Election {
         let is_for_a_voter = self.voters.contains(&notification.leader);
         match notification.state {
             Some(PeerState::Looking) => {
+                self.forget_withdrawn_decision(from, notification.election_epoch);
                 self.handle_looking_vote(now_ms, from, notification, is_for_a_voter)
             }
             Some(PeerState::Following | PeerState::Leading) if is_for_a_voter => {
                 self.handle_decided_vote(from, notification)
             }
             Some(PeerState::Following | PeerState::Leading | PeerState::Observing) | None => {}
+        }
+    }
+
+    /// Forgets whom a server followed, or that it led, if it now votes in a later round. Java keeps
+    /// that decision, and can join a leader that it has already seen step down.
+    fn forget_withdrawn_decision(&mut self, from: Sid, round: i64) {
+        if self.decided_votes.get(&from).is_some_and(|vote| vote.election_epoch < round) {
+            self.decided_votes.remove(&from);
         }
     }
 

@@ -225,6 +225,13 @@ fn an_established_ensemble_is_joined_only_if_its_leader_says_so() {
         (&[(3, Leading, 3, 9, 4, 2)], None),
         // A leader that does not say so itself may be gone.
         (&[(2, Following, 3, 9, 4, 2), (3, Following, 3, 9, 4, 2)], None),
+        // A vote in a later round withdraws the sender's decision, unlike in Java.
+        (&[(3, Leading, 3, 9, 4, 2), (3, Looking, 3, 10, 0, 2), (2, Following, 3, 9, 4, 2)], None),
+        (&[(2, Following, 3, 9, 4, 2), (2, Looking, 2, 10, 0, 2), (3, Leading, 3, 9, 4, 2)], None),
+        (
+            &[(3, Leading, 3, 9, 4, 2), (3, Looking, 3, 9, 0, 2), (2, Following, 3, 9, 4, 2)],
+            Some((Following, 3)),
+        ),
         (&[(2, Following, 1, 1, 1, 2), (3, Following, 1, 1, 1, 2)], Some((Leading, 1))),
         // This server cannot lead in a round that is not its own.
         (&[(2, Following, 1, 9, 1, 2), (3, Following, 1, 9, 1, 2)], None),
