@@ -277,6 +277,11 @@ impl ClusterOracle {
         self.java_snapshot_logs.insert(last, (state.log.clone(), state.base));
     }
 
+    /// Notes that the only copy of a promise is corrupt. The epoch must still have only one leader.
+    pub(crate) fn note_lost_promise(&mut self, member: usize, epoch: i64) {
+        self.promises.remove(&(member, epoch));
+    }
+
     /// Notes that a member's directory was emptied.
     pub(crate) fn note_wiped(&mut self, member: usize) {
         self.promises.retain(|(of, _)| *of != member);

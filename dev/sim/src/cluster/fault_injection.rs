@@ -346,6 +346,13 @@ impl Cluster {
             }
         }
 
+        // Only this file has a promise that the record lacks (`docs/internals/lost-data.md`).
+        let promised = file_faults::promised_epoch(disk);
+        if name == "acceptedEpoch" && file_faults::recorded_promise(disk) < Some(promised) {
+            self.oracle.note_lost_promise(host, promised);
+            self.report.note_excuse(Counter::LostPromise);
+        }
+
         trace!("{host}: byte {offset} of {name} rots");
         disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;

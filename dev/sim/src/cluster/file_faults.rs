@@ -6,6 +6,7 @@
 
 use super::*;
 use oxkeeper_store::disk::Disk;
+use oxkeeper_store::format::epoch_record::EpochRecord;
 
 /// The steps of another ensemble.
 const FOREIGN_ENSEMBLE_STEPS: usize = 400;
@@ -84,6 +85,12 @@ pub(super) fn put_files(
 pub(super) fn promised_epoch(disk: &SimDisk) -> i64 {
     let bytes = disk.read(&layout::path_of(disk, "acceptedEpoch")).unwrap_or_default();
     String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0)
+}
+
+/// Returns the accepted epoch in `oxkeeper.epochs`, if that file is intact.
+pub(super) fn recorded_promise(disk: &SimDisk) -> Option<i64> {
+    let bytes = disk.read(&layout::path_of(disk, "oxkeeper.epochs")).ok()?;
+    EpochRecord::parse(&bytes).map(|record| record.accepted)
 }
 
 /// Returns whether a given-up history is still there (`replaced-data-is-kept`).

@@ -112,6 +112,7 @@ counters! {
     AbandonedSync 0 "excuse: slow recovery, voter left while synchronising",
     ReelectedAfterSplit 0 "excuse: slow recovery, blocked leader after a split vote",
     AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
+    LostPromise 0 "excuse: the only copy of a promise is corrupt",
     RefusedAfterRestore 0 "excuse: member wiped after a restore",
 }
 
