@@ -22,6 +22,7 @@
 //! | a vote arrives before the receiver is LOOKING | resent after 200 or 400 ms | resent in reply to a worse vote |
 //! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree; 200 ms longer in even rounds after two splits |
 //! | a later round starts during that wait | ignored | joined |
+//! | a leader or follower votes in a later round | its decision still counts | forgotten |
 //! | reconnecting to a new leader | every 100 ms | after 10, 20, 40, 80, then 100 ms |
 //! | DNS does not answer | last address used after the resolver's timeout | after 250 ms |
 //!
@@ -794,8 +795,13 @@ impl Election {
     /// Forgets whom a server followed, or that it led, if it now votes in a later round. Java keeps
     /// that decision, and can join a leader that it has already seen step down.
     fn forget_withdrawn_decision(&mut self, from: Sid, round: i64) {
-        if self.decided_votes.get(&from).is_some_and(|vote| vote.election_epoch < round) {
-            self.decided_votes.remove(&from);
+        let is_withdrawn =
+            |vote: &Vote| vote.state != PeerState::Looking && vote.election_epoch < round;
+
+        for votes in [&mut self.decided_votes, &mut self.received] {
+            if votes.get(&from).is_some_and(is_withdrawn) {
+                votes.remove(&from);
+            }
         }
     }
 

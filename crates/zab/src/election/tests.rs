@@ -228,6 +228,7 @@ fn an_established_ensemble_is_joined_only_if_its_leader_says_so() {
         // A vote in a later round withdraws the sender's decision, unlike in Java.
         (&[(3, Leading, 3, 9, 4, 2), (3, Looking, 3, 10, 0, 2), (2, Following, 3, 9, 4, 2)], None),
         (&[(2, Following, 3, 9, 4, 2), (2, Looking, 2, 10, 0, 2), (3, Leading, 3, 9, 4, 2)], None),
+        // One of the same round may have been sent before the decision.
         (
             &[(3, Leading, 3, 9, 4, 2), (3, Looking, 3, 9, 0, 2), (2, Following, 3, 9, 4, 2)],
             Some((Following, 3)),
@@ -516,6 +517,15 @@ fn a_history_with_a_gap_has_no_vote_and_joins_only_an_established_leader() {
     outputs(&mut other);
     other.notification(1000, Sid(3), notification(Looking, 3, -1, 9, 9));
     assert_eq!((sent(&mut other).len(), other.round()), (0, 1));
+}
+
+#[test]
+fn a_server_with_a_gap_does_not_join_a_leader_that_has_stepped_down() {
+    let mut election = looking(1, Candidate { has_gap: true, ..CANDIDATE });
+    for (from, state, round) in [(3, Leading, 1), (3, Looking, 2), (2, Following, 1)] {
+        election.notification(1000, Sid(from), notification(state, 3, CANDIDATE.zxid, round, 1));
+    }
+    assert_eq!(elected(&mut election), None);
 }
 
 #[test]
