@@ -277,9 +277,13 @@ impl ClusterOracle {
         self.java_snapshot_logs.insert(last, (state.log.clone(), state.base));
     }
 
-    /// Notes that the only copy of a promise is corrupt. The epoch must still have only one leader.
-    pub(crate) fn note_lost_promise(&mut self, member: usize, epoch: i64) {
-        self.promises.remove(&(member, epoch));
+    /// Forgets a member's promises above both `epoch` and its log, and returns whether there were
+    /// any. Each epoch must still have only one leader.
+    pub(crate) fn forget_promises_above(&mut self, member: usize, epoch: i64) -> bool {
+        let kept = epoch.max(i64::from(self.members[member].durable.epoch()));
+        let before = self.promises.len();
+        self.promises.retain(|(of, promised)| *of != member || *promised <= kept);
+        self.promises.len() < before
     }
 
     /// Notes that a member's directory was emptied.

@@ -39,7 +39,7 @@
 //! The simulator checks that:
 //!
 //! - All servers apply a prefix of the same transactions, with the same digests. Each epoch has one
-//!   leader and is accepted once per server.
+//!   leader and is accepted once per server, unless corruption hits the only copy of that promise.
 //! - Committed or acknowledged writes are durable on a quorum of the active configuration, and
 //!   synced data survives crashes.
 //! - A session's writes commit in order, and it reads the writes that it sent to the same server.

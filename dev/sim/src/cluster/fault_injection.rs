@@ -346,15 +346,18 @@ impl Cluster {
             }
         }
 
-        // Only this file has a promise that the record lacks (`docs/internals/lost-data.md`).
-        let promised = file_faults::promised_epoch(disk);
-        if name == "acceptedEpoch" && file_faults::recorded_promise(disk) < Some(promised) {
-            self.oracle.note_lost_promise(host, promised);
+        trace!("{host}: byte {offset} of {name} rots");
+        disk.corrupt_byte(path, offset, |byte| byte ^ bit);
+
+        // A lowered number loses the promises that no other file has
+        // (`docs/internals/lost-data.md`).
+        if name == "acceptedEpoch"
+            && let Some(epoch) = file_faults::highest_epoch_in_files(disk)
+            && self.oracle.forget_promises_above(host, epoch)
+        {
             self.report.note_excuse(Counter::LostPromise);
         }
 
-        trace!("{host}: byte {offset} of {name} rots");
-        disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;
         self.hosts[host].corrupt_files.push(name.clone());
 

@@ -87,10 +87,15 @@ pub(super) fn promised_epoch(disk: &SimDisk) -> i64 {
     String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0)
 }
 
-/// Returns the accepted epoch in `oxkeeper.epochs`, if that file is intact.
-pub(super) fn recorded_promise(disk: &SimDisk) -> Option<i64> {
-    let bytes = disk.read(&layout::path_of(disk, "oxkeeper.epochs")).ok()?;
-    EpochRecord::parse(&bytes).map(|record| record.accepted)
+/// Returns the highest epoch in the epoch files and the record; `None` if `acceptedEpoch` contains
+/// no number.
+pub(super) fn highest_epoch_in_files(disk: &SimDisk) -> Option<i64> {
+    let read = |name: &str| disk.read(&layout::path_of(disk, name)).unwrap_or_default();
+    let number = |name: &str| String::from_utf8_lossy(&read(name)).trim().parse::<i64>().ok();
+
+    let accepted = number("acceptedEpoch")?;
+    let recorded = EpochRecord::parse(&read("oxkeeper.epochs")).map(|record| record.accepted);
+    Some(accepted).max(number("currentEpoch")).max(recorded)
 }
 
 /// Returns whether a given-up history is still there (`replaced-data-is-kept`).
