@@ -19,6 +19,9 @@ use std::sync::{Arc, Once};
 use std::time::SystemTime;
 use std::{fs, io};
 
+/// How often a directory that keeps changing is read for one listing.
+const MAX_PASSES: usize = 8;
+
 /// The machine's disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -82,16 +85,39 @@ impl Root for OpenDirectory {
     }
 }
 
+/// Returns the sorted names in a directory, except those that are not UTF-8.
+fn read_names(root: &impl Root, directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in Dir::new(root.open_file(directory, OFlags::DIRECTORY)?)? {
+        match entry?.file_name().to_str() {
+            Ok("." | "..") | Err(_) => {}
+            Ok(name) => names.push(name.to_owned()),
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Reads a directory until two passes agree, or returns the last of [`MAX_PASSES`].
+///
+/// A pass takes several system calls. If two logs are created meanwhile, it can miss the first and
+/// find the second, which looks like a gap in the history. The next pass has the first one too.
+fn read_until_stable(mut read: impl FnMut() -> io::Result<Vec<String>>) -> io::Result<Vec<String>> {
+    let mut names = read()?;
+    for _ in 1..MAX_PASSES {
+        let previous = std::mem::replace(&mut names, read()?);
+        if previous == names {
+            break;
+        }
+    }
+    Ok(names)
+}
+
 impl<T: Root> Disk for T {
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        for entry in Dir::new(self.open_file(directory, OFlags::DIRECTORY)?)? {
-            let entry = entry?;
-            let name = match entry.file_name().to_str() {
-                Ok("." | "..") | Err(_) => continue,
-                Ok(name) => name,
-            };
-            let path = directory.join(name);
+        for name in read_until_stable(|| read_names(self, directory))? {
+            let path = directory.join(&name);
 
             let stat = |flags| statat(self.descriptor(), &path, flags);
             let is_link = || {
@@ -103,7 +129,7 @@ impl<T: Root> Disk for T {
                 Ok(file) => file,
                 // Skip a file that was removed since the listing, and a dangling symbolic link. A
                 // dangling link with the name of a log or snapshot is an error instead.
-                Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
+                Err(Errno::NOENT) if !(is_log_or_snapshot(&name) && is_link()) => continue,
                 // Callers recognise an outage by its error number.
                 Err(error) if is_unreachable(&error.into()) => return Err(error.into()),
                 Err(error) => {
@@ -115,11 +141,9 @@ impl<T: Root> Disk for T {
             if FileType::from_raw_mode(file.st_mode).is_file() {
                 let size = file.st_size as u64;
                 let stored = file.st_blocks as u64 * STAT_BLOCK_BYTES;
-                entries.push(Entry { name: name.to_owned(), size, stored });
+                entries.push(Entry { name, size, stored });
             }
         }
-
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 
@@ -394,6 +418,21 @@ mod tests {
         assert_eq!(disk.read(path).unwrap(), b"7");
         disk.open(path, OpenMode::ReadWrite).unwrap().set_size(1 << 40).unwrap();
         assert_eq!(disk.read(path).unwrap_err().kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn a_listing_that_missed_a_new_log_is_repeated() {
+        let complete = ["log.1", "log.2", "log.3"];
+        let mut passes = [&["log.1", "log.3"][..], &complete, &complete].into_iter();
+        let read = || Ok(passes.next().unwrap().iter().map(|name| (*name).to_owned()).collect());
+        assert_eq!(read_until_stable(read).unwrap(), complete);
+    }
+
+    #[test]
+    fn a_directory_that_keeps_changing_is_still_listed() {
+        let mut passes = 1..=MAX_PASSES;
+        let read = || Ok(vec![format!("log.{}", passes.next().unwrap())]);
+        assert_eq!(read_until_stable(read).unwrap(), [format!("log.{MAX_PASSES}")]);
     }
 
     #[test]
