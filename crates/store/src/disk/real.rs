@@ -10,6 +10,7 @@ use rustix::fs::{
     renameat, statat, unlinkat,
 };
 use rustix::io::Errno;
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsFd as _, BorrowedFd};
@@ -18,9 +19,6 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 use std::time::SystemTime;
 use std::{fs, io};
-
-/// How often a directory that keeps changing is read for one listing.
-const MAX_PASSES: usize = 8;
 
 /// The machine's disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,65 +83,67 @@ impl Root for OpenDirectory {
     }
 }
 
-/// Returns the sorted names in a directory, except those that are not UTF-8.
-fn read_names(root: &impl Root, directory: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
+/// Reads a directory once, and returns the plain files whose names are wanted.
+fn read_entries(
+    root: &impl Root,
+    directory: &Path,
+    is_wanted: impl Fn(&str) -> bool,
+) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
     for entry in Dir::new(root.open_file(directory, OFlags::DIRECTORY)?)? {
-        match entry?.file_name().to_str() {
-            Ok("." | "..") | Err(_) => {}
-            Ok(name) => names.push(name.to_owned()),
-        }
-    }
-    names.sort();
-    Ok(names)
-}
+        let entry = entry?;
+        let name = match entry.file_name().to_str() {
+            Ok("." | "..") | Err(_) => continue,
+            Ok(name) if is_wanted(name) => name,
+            Ok(_) => continue,
+        };
+        let path = directory.join(name);
 
-/// Reads a directory until two passes agree, or returns the last of [`MAX_PASSES`].
-///
-/// A pass takes several system calls. If two logs are created meanwhile, it can miss the first and
-/// find the second, which looks like a gap in the history. The next pass has the first one too.
-fn read_until_stable(mut read: impl FnMut() -> io::Result<Vec<String>>) -> io::Result<Vec<String>> {
-    let mut names = read()?;
-    for _ in 1..MAX_PASSES {
-        let previous = std::mem::replace(&mut names, read()?);
-        if previous == names {
-            break;
+        let stat = |flags| statat(root.descriptor(), &path, flags);
+        let is_link = || {
+            let found = stat(AtFlags::SYMLINK_NOFOLLOW);
+            found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_symlink())
+        };
+        // Follows links: an operator may have moved logs to another disk.
+        let file = match stat(AtFlags::empty()) {
+            Ok(file) => file,
+            // Skip a file that was removed since the listing, and a dangling symbolic link. A
+            // dangling link with the name of a log or snapshot is an error instead.
+            Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
+            // Callers recognise an outage by its error number.
+            Err(error) if is_unreachable(&error.into()) => return Err(error.into()),
+            Err(error) => {
+                let reason = format!("{}: {error}", path.display());
+                return Err(io::Error::new(error.kind(), reason));
+            }
+        };
+
+        if FileType::from_raw_mode(file.st_mode).is_file() {
+            let size = file.st_size as u64;
+            let stored = file.st_blocks as u64 * STAT_BLOCK_BYTES;
+            entries.push(Entry { name: name.to_owned(), size, stored });
         }
     }
-    Ok(names)
+
+    Ok(entries)
 }
 
 impl<T: Root> Disk for T {
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        for name in read_until_stable(|| read_names(self, directory))? {
-            let path = directory.join(&name);
+        let mut entries = read_entries(self, directory, |_| true)?;
 
-            let stat = |flags| statat(self.descriptor(), &path, flags);
-            let is_link = || {
-                let found = stat(AtFlags::SYMLINK_NOFOLLOW);
-                found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_symlink())
+        // A pass takes several system calls. If two logs are created meanwhile, it can miss the
+        // first and find the second, which looks like a gap in the history. Logs are created in
+        // order, so a second pass finds all that precede the newest one.
+        let logs: BTreeSet<_> = entries.iter().filter_map(|it| names::log_zxid(&it.name)).collect();
+        if let Some(newest) = logs.last() {
+            let is_missed = |name: &str| {
+                names::log_zxid(name).is_some_and(|zxid| zxid < *newest && !logs.contains(&zxid))
             };
-            // Follows links: an operator may have moved logs to another disk.
-            let file = match stat(AtFlags::empty()) {
-                Ok(file) => file,
-                // Skip a file that was removed since the listing, and a dangling symbolic link. A
-                // dangling link with the name of a log or snapshot is an error instead.
-                Err(Errno::NOENT) if !(is_log_or_snapshot(&name) && is_link()) => continue,
-                // Callers recognise an outage by its error number.
-                Err(error) if is_unreachable(&error.into()) => return Err(error.into()),
-                Err(error) => {
-                    let reason = format!("{}: {error}", path.display());
-                    return Err(io::Error::new(error.kind(), reason));
-                }
-            };
-
-            if FileType::from_raw_mode(file.st_mode).is_file() {
-                let size = file.st_size as u64;
-                let stored = file.st_blocks as u64 * STAT_BLOCK_BYTES;
-                entries.push(Entry { name, size, stored });
-            }
+            entries.extend(read_entries(self, directory, is_missed)?);
         }
+
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 
@@ -418,21 +418,6 @@ mod tests {
         assert_eq!(disk.read(path).unwrap(), b"7");
         disk.open(path, OpenMode::ReadWrite).unwrap().set_size(1 << 40).unwrap();
         assert_eq!(disk.read(path).unwrap_err().kind(), io::ErrorKind::InvalidData);
-    }
-
-    #[test]
-    fn a_listing_that_missed_a_new_log_is_repeated() {
-        let complete = ["log.1", "log.2", "log.3"];
-        let mut passes = [&["log.1", "log.3"][..], &complete, &complete].into_iter();
-        let read = || Ok(passes.next().unwrap().iter().map(|name| (*name).to_owned()).collect());
-        assert_eq!(read_until_stable(read).unwrap(), complete);
-    }
-
-    #[test]
-    fn a_directory_that_keeps_changing_is_still_listed() {
-        let mut passes = 1..=MAX_PASSES;
-        let read = || Ok(vec![format!("log.{}", passes.next().unwrap())]);
-        assert_eq!(read_until_stable(read).unwrap(), [format!("log.{MAX_PASSES}")]);
     }
 
     #[test]

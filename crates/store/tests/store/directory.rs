@@ -922,3 +922,27 @@ fn a_log_created_during_a_check_is_not_reported_as_lost() {
         }
     });
 }
+
+#[test]
+fn a_listing_has_no_gap_while_logs_are_created() {
+    let directory = tempfile::tempdir().unwrap();
+    let create_logs = || {
+        for zxid in 1..=3000 {
+            std::fs::write(directory.path().join(format!("log.{zxid:x}")), "").unwrap();
+        }
+    };
+
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(create_logs);
+        loop {
+            let is_last = writer.is_finished();
+            let entries = RealDisk::shared().list(directory.path()).unwrap();
+            let zxids = entries.iter().filter_map(|it| oxkeeper_store::names::log_zxid(&it.name));
+            assert_eq!(zxids.max().map_or(0, |zxid| zxid.0), entries.len() as i64);
+            if is_last {
+                assert_eq!(entries.len(), 3000);
+                break;
+            }
+        }
+    });
+}
