@@ -126,7 +126,8 @@ impl Lock {
 /// A file system. Paths are absolute. No operation fsyncs implicitly, so every step that durability
 /// depends on is visible in the caller's code.
 pub trait Disk: Send + Sync {
-    /// The plain files of a directory, sorted by name.
+    /// The plain files of a directory, sorted by name. Logs that are created meanwhile may be
+    /// missing, but only if no later log is listed.
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>>;
     /// Returns whether a file or directory exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;

@@ -135,10 +135,12 @@ impl<T: Root> Disk for T {
         // A pass takes several system calls. If two logs are created meanwhile, it can miss the
         // first and find the second, which looks like a gap in the history. Logs are created in
         // order, so a second pass finds all that precede the newest one.
-        let logs: BTreeSet<_> = entries.iter().filter_map(|it| names::log_zxid(&it.name)).collect();
+        let zxid_of =
+            |name: &str| names::log_zxid(name).filter(|_| names::is_standard_log_name(name));
+        let logs: BTreeSet<_> = entries.iter().filter_map(|it| zxid_of(&it.name)).collect();
         if let Some(newest) = logs.last() {
             let is_missed = |name: &str| {
-                names::log_zxid(name).is_some_and(|zxid| zxid < *newest && !logs.contains(&zxid))
+                zxid_of(name).is_some_and(|zxid| zxid < *newest && !logs.contains(&zxid))
             };
             entries.extend(read_entries(self, directory, is_missed)?);
         }

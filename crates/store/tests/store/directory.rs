@@ -923,9 +923,12 @@ fn a_log_created_during_a_check_is_not_reported_as_lost() {
     });
 }
 
+/// The race needs a file system that lists in hash order, such as ext4; tmpfs does not show it.
 #[test]
 fn a_listing_has_no_gap_while_logs_are_created() {
+    const ARCHIVE: &str = "log.20270104.tar.gz";
     let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(ARCHIVE), "").unwrap();
     let create_logs = || {
         for zxid in 1..=3000 {
             std::fs::write(directory.path().join(format!("log.{zxid:x}")), "").unwrap();
@@ -936,7 +939,8 @@ fn a_listing_has_no_gap_while_logs_are_created() {
         let writer = scope.spawn(create_logs);
         loop {
             let is_last = writer.is_finished();
-            let entries = RealDisk::shared().list(directory.path()).unwrap();
+            let mut entries = RealDisk::shared().list(directory.path()).unwrap();
+            entries.retain(|it| it.name != ARCHIVE);
             let zxids = entries.iter().filter_map(|it| oxkeeper_store::names::log_zxid(&it.name));
             assert_eq!(zxids.max().map_or(0, |zxid| zxid.0), entries.len() as i64);
             if is_last {
