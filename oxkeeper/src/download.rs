@@ -223,8 +223,9 @@ fn read_json(response: Response<BufReader<Connection>>) -> Result<Value, Attempt
         (200, Some(error)) if error.starts_with("Unknown command") => {
             "unknown command; this needs ZooKeeper 3.9 or later, and a URL without a command name"
         }
-        (401 | 403, _) => {
-            "access denied; use --auth-file or --x509 for the super user, or for a user with all \
+        // ZooKeeper's texts name no remedy.
+        (401, _) | (403, None | Some("Not authorized")) => {
+            "access denied; use --auth-file or --x509 for the superuser, or for a user with all \
              permissions on /"
         }
         (_, Some(error)) => error,

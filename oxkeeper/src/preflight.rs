@@ -223,17 +223,20 @@ fn check_migration(
     running: Option<&RunningServer>,
     queries_members: bool,
 ) {
-    let reports = queries_members.then(|| check_running_servers(report, config));
-    let replaced = reports.as_ref().and_then(|it| it.replaced).map(|build| build.release);
+    let reports = match queries_members {
+        true => check_running_servers(report, config),
+        false => ServerReports::default(),
+    };
+    let replaced = reports.replaced.map(|build| build.release);
 
-    if let Some(warning) = admin_server::warning(config, replaced) {
+    for warning in admin_server::warnings(config, &reports) {
         report.warn(warning);
     }
     for warning in rollback::warnings(request, config, replaced) {
         report.warn(&warning);
     }
 
-    replacement::check(report, config, running, reports.unwrap_or_default());
+    replacement::check(report, config, running, reports);
     if queries_members {
         report.add(start::check_quorum_tls(config));
     }

@@ -11,7 +11,10 @@ x-member: &member
       server.2=zoo2:2888:3888;2181
       server.3=zoo3:2888:3888;2181
     ZOO_AUTOPURGE_PURGEINTERVAL: "1"
+    # Requests through a published port come from outside the container, so the console must be enabled explicitly.
     ZOO_CFG_EXTRA: >-
+      oxkeeper.console.enabled=true
+      oxkeeper.admin.hostNames=localhost
       metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
       metricsProvider.httpPort=7000
   healthcheck:

@@ -227,7 +227,8 @@ fn console_enforces_the_same_auth_as_the_client_port() {
             )),
             [200; 3]
         );
-        assert_eq!(stop_and_grep_log(&mut server, "bypasses the authentication").len(), 2);
+        let snapshot = status(port, "GET", "/commands/snapshot", &[ALICE]);
+        assert_eq!(snapshot, alice_status);
     }
 }
 

@@ -399,12 +399,15 @@ impl Schemes {
         })
     }
 
+    /// Returns whether an ACL has password hashes that these identities may not see.
+    pub fn hides_hashes(&self, acl: &[AclEntry], ids: &[Identity]) -> bool {
+        acl.iter().any(|entry| &*entry.scheme == "digest") && !self.permits(acl, perms::ADMIN, ids)
+    }
+
     /// Returns an ACL as getACL shows it: without the ADMIN permission, digests contain only the
     /// user.
     pub fn mask_digests(&self, acl: &AclList, ids: &[Identity]) -> AclList {
-        if !acl.iter().any(|entry| &*entry.scheme == "digest")
-            || self.permits(acl, perms::ADMIN, ids)
-        {
+        if !self.hides_hashes(acl, ids) {
             return Arc::clone(acl);
         }
         let mask = |entry: &AclEntry| match &*entry.scheme {

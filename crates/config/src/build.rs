@@ -278,7 +278,6 @@ impl Loader {
         config.security.secure_line_address = secure_line_address;
         self.apply_security_options(&mut config);
         self.apply_operator_options(&mut config.operator);
-        self.warn_of_admin_bypass(&config);
 
         config.clients.client_port = client_port.unwrap_or(0);
         config.clients.client_port_address = client_port_address.map(|address| address.ip());

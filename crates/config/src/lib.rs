@@ -58,7 +58,7 @@ pub use failure::{
     EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNABLE_TO_BIND_QUORUM_PORT,
     EXIT_UNEXPECTED_ERROR, Failure,
 };
-pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
+pub use operator::{AdminConfig, Exposure, MetricsProvider, MetricsTls, OperatorConfig};
 pub use oxkeeper_proto::ZooKeeperVersion;
 pub use secrets::{is_secret, mask_key, mask_value};
 

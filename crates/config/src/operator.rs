@@ -64,15 +64,15 @@ pub struct AdminConfig {
     /// microseconds for `snapshot`.
     pub rate_limiter_interval: u64,
     /// admin.snapshot.enabled.
-    pub snapshot_enabled: bool,
+    pub snapshot: Exposure,
     /// oxkeeper.admin.snapshot.requireAuth.
     pub snapshot_requires_auth: bool,
     /// oxkeeper.admin.requireAuth.
     pub requires_auth: bool,
     /// admin.restore.enabled.
-    pub restore_enabled: bool,
+    pub restore: Exposure,
     /// oxkeeper.console.enabled.
-    pub console_enabled: bool,
+    pub console: Exposure,
     /// oxkeeper.console.edit.
     pub console_edit: bool,
     /// oxkeeper.admin.moveLeader.enabled.
@@ -83,6 +83,23 @@ pub struct AdminConfig {
     pub shed_connections_enabled: bool,
     /// oxkeeper.admin.hostNames.
     pub host_names: Vec<String>,
+}
+
+/// The value of an option that is true by default, and admits more callers if it is explicitly true.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Exposure {
+    Disabled,
+    /// The option is not set.
+    #[default]
+    Implicit,
+    Explicit,
+}
+
+impl Exposure {
+    /// Returns whether the option is true, by default or explicitly.
+    pub fn is_enabled(self) -> bool {
+        self != Self::Disabled
+    }
 }
 
 impl AdminConfig {

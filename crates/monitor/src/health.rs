@@ -16,6 +16,7 @@ mod units;
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
 pub use assess::former_member::{FORMER_MEMBER_REMEDY, former_member_message};
+pub use assess::refused_backups::RefusedBackup;
 pub use assess::refused_clients::{OversizedRequests, SessionAhead};
 pub use assess::replaced_data::ReplacedData;
 pub use assess::security::{HOSTNAME_REMEDY, JAAS_REMEDY, hostname_mismatch_text};
@@ -93,6 +94,7 @@ kinds! {
     LogStalled      "log-stalled"    "The reader of the server's log has stopped, so lines are dropped.";
     ConnectionLimit "connection-limit" "`maxClientCnxns` or `maxCnxns` refuses clients.";
     ClientAhead     "client-ahead"   "A session is refused because it has seen a later zxid.";
+    BackupRefused   "backup-refused" "The AdminServer has refused `snapshot` or `restore` to a caller without a right to all data.";
     DataReplaced    "data-replaced"  "This server has replaced its data after a digest mismatch.";
     DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";

@@ -405,8 +405,8 @@ pub(super) fn backup(command: Command) -> Command {
              the command. The backup has the layout of a dataDir, and can be restored to any \
              point since its oldest snapshot. If the server is restored, the previous history \
              moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one snapshot is \
-             downloaded, verified and saved as snapshot-TIME-ZXID.snap. This needs all \
-             permissions on /. A failed download leaves older backups unchanged. If the zxid has \
+             downloaded, verified and saved as snapshot-TIME-ZXID.snap. From another machine, \
+             or if ACLs protect znodes, authenticate as the superuser. A failed download leaves older backups unchanged. If the zxid has \
              fallen, the snapshot is saved, --retain no longer applies to the earlier ones, and \
              the exit code is 3.\n\n\
              --retain deletes old files only after a new snapshot has been copied. If it cannot \

@@ -1,49 +1,101 @@
-//! Warns if a migration from ZooKeeper 3.10, whose AdminServer is off by default, would open it.
+//! Warns if the AdminServer will serve other callers than the replaced server's did, or than the
+//! configuration suggests.
 
+use super::members::ServerReports;
 use crate::ensemble::release::Release;
-use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
+use oxkeeper_config::{Exposure, ServerConfig, ZooKeeperVersion};
 
-const WARNING: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the AdminServer by \
-                       default, but Oxkeeper opens it, and with the default ACL of / anyone who \
-                       reaches it can download all data. To use the console, /metrics or the HTTP \
-                       probes, set admin.enableServer=true and oxkeeper.admin.requireAuth=true \
-                       instead";
+const OPENED: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the AdminServer by \
+                      default, but Oxkeeper opens it for monitoring commands. To use the console, \
+                      /metrics or the HTTP probes, set admin.enableServer=true instead";
+const BACKUPS: &str = "the AdminServer refuses snapshot and restore from other machines, and if \
+                       ACLs protect any znode from the caller. Let backup jobs authenticate as the \
+                       superuser, or name them in the ACL of / and set admin.snapshot.enabled=true \
+                       (docs/reference/access-control.md)";
+const CONSOLE: &str = "the console, its API and top show znodes and clients only on localhost and \
+                       to the superuser. If other machines or a proxy need them, set \
+                       oxkeeper.console.enabled=true";
+const OPERATIONS: &str = "from other machines, operations such as log_level, move_leader and \
+                          shed_connections need the superuser, or a user named in the ACL of /";
+const HIDDEN_PATHS: &str = "over HTTP, dump, watches and watches_by_path omit the paths that ACLs \
+                            hide from the caller. Collectors that need them must authenticate";
 
-/// Returns a warning if Oxkeeper would open an AdminServer that ZooKeeper kept closed. `replaced`
-/// is the running release. If it is unknown, `oxkeeper.compatibleWith` is used instead.
-pub(super) fn warning(config: &ServerConfig, replaced: Option<Release>) -> Option<&'static str> {
-    let is_off_by_default = match replaced {
+/// The first release of Oxkeeper that distinguishes local from remote callers.
+const FIRST_RESTRICTED: Release = Release(0, 9, 0);
+
+/// `reports` is what the running servers have said. Without a ZooKeeper release in it,
+/// `oxkeeper.compatibleWith` is used instead.
+pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'static str> {
+    let Some(admin) = &config.operator.admin else { return Vec::new() };
+    let zookeeper = reports.replaced.map(|build| build.release);
+
+    // In 3.10, only `admin.enableServer=true` enables the AdminServer; `admin.serverPort` does not.
+    let is_off_by_default = match zookeeper {
         Some(release) => release >= Release(3, 10, 0),
         None => config.compatible_with >= Some(ZooKeeperVersion::V3_10),
     };
-
-    // In 3.10, only `admin.enableServer=true` enables the AdminServer; `admin.serverPort` does not.
     let value = config.properties.0.get("zookeeper.admin.enableServer");
-    let is_requested = value.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_off_by_default && !value.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        return vec![OPENED];
+    }
 
-    (is_off_by_default && !is_requested && config.operator.admin.is_some()).then_some(WARNING)
+    let was_open = reports.replaced_oxkeeper.is_some_and(|release| release < FIRST_RESTRICTED);
+    let is_reachable = admin.address.is_none_or(|address| !address.is_loopback());
+    let had_snapshots = was_open || zookeeper >= Some(Release(3, 9, 0));
+
+    // These options make sense only for callers whom the defaults refuse.
+    let has_superuser =
+        config.access.super_digest.is_some() || config.security.x509_super_user.is_some();
+    let expects_named_backups = admin.snapshot_requires_auth && !has_superuser;
+    let expects_proxy = !admin.host_names.is_empty();
+
+    [
+        (BACKUPS, admin.snapshot == Exposure::Implicit && (had_snapshots || expects_named_backups)),
+        (
+            CONSOLE,
+            admin.console == Exposure::Implicit && (expects_proxy || was_open && is_reachable),
+        ),
+        (OPERATIONS, was_open && (is_reachable || expects_proxy) && !admin.requires_auth),
+        (HIDDEN_PATHS, was_open),
+    ]
+    .into_iter()
+    .filter_map(|(warning, applies)| applies.then_some(warning))
+    .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ensemble::release::Build;
     use crate::preflight::settings::tests::load;
 
     #[test]
-    fn opening_the_admin_server_is_reported_for_3_10() {
-        let v3_10 = Some(Release(3, 10, 0));
-        for (lines, replaced, expected) in [
-            ("", v3_10, true),
-            ("admin.serverPort=9393", v3_10, true),
-            ("oxkeeper.compatibleWith=3.10", None, true),
-            ("admin.enableServer=false", v3_10, false),
-            ("admin.enableServer=true", v3_10, false),
-            ("", Some(Release(3, 9, 7)), false),
-            ("oxkeeper.compatibleWith=3.9", None, false),
-            ("", None, false),
+    fn callers_that_gain_or_lose_access_are_reported() {
+        let old = "3.9.6-oxkeeper-0.8.0";
+        let granted = "admin.snapshot.enabled=true\noxkeeper.console.enabled=true\n\
+                       oxkeeper.admin.requireAuth=true";
+        for (lines, version, expected) in [
+            ("", "3.10.0", &[OPENED][..]),
+            ("admin.serverPort=9393", "3.10.0", &[OPENED]),
+            ("oxkeeper.compatibleWith=3.10", "", &[OPENED]),
+            ("admin.enableServer=false", "3.10.0", &[]),
+            ("admin.enableServer=true", "3.10.0", &[BACKUPS]),
+            ("", "3.9.7", &[BACKUPS]),
+            ("", "3.8.4", &[]),
+            ("oxkeeper.compatibleWith=3.9", "", &[]),
+            ("", "3.9.6-oxkeeper-0.9.0", &[]),
+            ("", old, &[BACKUPS, CONSOLE, OPERATIONS, HIDDEN_PATHS]),
+            ("admin.serverAddress=127.0.0.1", old, &[BACKUPS, HIDDEN_PATHS]),
+            (granted, old, &[HIDDEN_PATHS]),
+            ("oxkeeper.admin.hostNames=zk1.example.com", "", &[CONSOLE]),
+            ("oxkeeper.admin.snapshot.requireAuth=true", "", &[BACKUPS]),
         ] {
-            let warning = warning(&load(lines), replaced);
-            assert_eq!(warning.is_some(), expected, "{lines} for {replaced:?}");
+            let reports = ServerReports {
+                replaced: Build::parse(version),
+                replaced_oxkeeper: Release::parse_oxkeeper(version),
+                ..ServerReports::default()
+            };
+            assert_eq!(warnings(&load(lines), &reports), expected, "{lines} for {version}");
         }
     }
 }

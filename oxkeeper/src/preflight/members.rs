@@ -31,6 +31,8 @@ pub(crate) struct ServerReports {
     pub oldest: Option<Build>,
     /// The ZooKeeper build of the server to be replaced, or else the newest that responds.
     pub replaced: Option<Build>,
+    /// The oldest Oxkeeper release among the servers that responded.
+    pub replaced_oxkeeper: Option<Release>,
     /// The `conf` output of the server to be replaced, if that responds. It is empty unless the
     /// command is allowed.
     pub own_options: Option<BTreeMap<String, String>>,
@@ -134,8 +136,11 @@ fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
     let oldest = builds().min();
     let own_build = responses.get(&my_id).and_then(|response| response.as_ref().ok()?.build);
     let replaced = own_build.or_else(|| builds().max());
+    let versions = responses.values().flatten().map(|info| info.version.as_str());
+    let replaced_oxkeeper = versions.filter_map(Release::parse_oxkeeper).min();
 
-    let mut reports = ServerReports { oldest, replaced, ..ServerReports::default() };
+    let mut reports =
+        ServerReports { oldest, replaced, replaced_oxkeeper, ..ServerReports::default() };
     for (sid, response) in responses {
         match response {
             Ok(info) if sid == my_id => reports.own_options = Some(info.options),
@@ -160,6 +165,7 @@ pub(crate) fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     Some(ServerReports {
         oldest: probe::parse_build(&srvr),
         replaced: probe::parse_build(&srvr),
+        replaced_oxkeeper: Release::parse_oxkeeper(probe::parse_version(&srvr)),
         own_options: Some(probe::pairs(&conf.unwrap_or_default(), '=')),
         other_options: Vec::new(),
     })

@@ -47,26 +47,10 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         line: "admin.enableServer=false",
         reason: "has no AdminServer, but Oxkeeper opens one on port 8080, which Ambari, Spark or \
                  HBase REST may need. The console, /metrics and the HTTP probes need it, so enable \
-                 it after the migration, or now by setting a free admin.serverPort instead. When \
-                 you do, add oxkeeper.admin.requireAuth=true",
+                 it after the migration, or now by setting a free admin.serverPort instead",
         is_configured: |config| {
             is_set(config, "admin.enableServer") || is_set(config, "admin.serverPort")
         },
-    },
-    ChangedDefault {
-        releases: Release(3, 4, 0)..Release(3, 9, 0),
-        line: "admin.snapshot.enabled=false",
-        reason: "has no AdminServer command that downloads all data, but Oxkeeper enables one by \
-                 default. Keep it disabled until the ACL of / is restricted",
-        is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.snapshot.enabled"),
-    },
-    ChangedDefault {
-        releases: Release(3, 4, 0)..Release(3, 9, 0),
-        line: "admin.restore.enabled=false",
-        reason: "has no AdminServer command that replaces all data, but Oxkeeper enables one by \
-                 default. Keep it disabled until the ACL of / is restricted. To protect the other \
-                 modifying commands, add oxkeeper.admin.requireAuth=true",
-        is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
     },
     // FIPS mode, which is the default from 3.9.0, disabled the verification until 3.9.6.
     ChangedDefault { releases: Release(3, 5, 5)..Release(3, 8, 2), ..HOSTNAME_VERIFICATION },
@@ -261,11 +245,11 @@ pub(super) mod tests {
     #[test]
     fn applying_the_suggested_options_clears_the_warnings() {
         for (release, count) in [
-            (Release(3, 4, 6), 4),
-            (Release(3, 4, 14), 4),
-            (Release(3, 5, 10), 2),
-            (Release(3, 8, 0), 3),
-            (Release(3, 8, 4), 2),
+            (Release(3, 4, 6), 2),
+            (Release(3, 4, 14), 2),
+            (Release(3, 5, 10), 0),
+            (Release(3, 8, 0), 1),
+            (Release(3, 8, 4), 0),
             (Release(3, 9, 0), 0),
         ] {
             let advice = warnings(&load(""), release);

@@ -1,5 +1,6 @@
 //! Tests that run the `oxkeeper` binary.
 
+mod admin_access;
 mod admin_authorization;
 mod admin_responses;
 mod certs;

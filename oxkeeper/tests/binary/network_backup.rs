@@ -282,8 +282,11 @@ fn snapshot_command_writes_a_file_unless_persist_is_false() {
     client.create("/a", Some(&[7; 200_000]), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
     let download = |query: &str| {
         let mut stream = TcpStream::connect(&admin).unwrap();
-        write!(stream, "GET /commands/snapshot{query} HTTP/1.0\r\nAuthorization: ip\r\n\r\n")
-            .unwrap();
+        write!(
+            stream,
+            "GET /commands/snapshot{query} HTTP/1.0\r\nHost: localhost\r\nAuthorization: ip\r\n\r\n"
+        )
+        .unwrap();
         let mut bytes = Vec::new();
         stream.read_to_end(&mut bytes).unwrap();
         bytes.split_off(bytes.windows(4).position(|it| it == b"\r\n\r\n").unwrap() + 4)
@@ -315,7 +318,8 @@ fn a_restore_aborts_a_stalled_download() {
     let mut stalled =
         oxkeeper_cli::servers::http::get(connect(), &admin, path, Some("ip")).unwrap();
     let mut restore = connect();
-    let head = "POST /commands/restore HTTP/1.0\r\nAuthorization: ip\r\nContent-Length";
+    let head =
+        "POST /commands/restore HTTP/1.0\r\nHost: localhost\r\nAuthorization: ip\r\nContent-Length";
     write!(restore, "{head}: {}\r\n\r\n", small.len()).unwrap();
     restore.write_all(&small).unwrap();
     assert!(std::io::read_to_string(restore).unwrap().contains("last_zxid"));

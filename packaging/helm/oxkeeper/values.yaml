@@ -115,8 +115,8 @@ backup:
   enabled: false
   # The PersistentVolumeClaim for the snapshots. Use one claim per release.
   existingClaim: ""
-  # A Secret whose key backup-credentials is USER:PASSWORD. Required if clients authenticate.
-  # The servers make this user their super user.
+  # Required: a Secret whose key backup-credentials is USER:PASSWORD.
+  # The servers make this user their superuser.
   existingSecret: ""
   schedule: "0 * * * *"
   # The number of snapshots to keep, at least 3.

@@ -89,7 +89,7 @@ impl RepairHooks for ServerHooks<'_> {
         // would lose data.
         self.snapshots.raise_urgency();
         self.snapshots.raise_urgency();
-        self.snapshots.take(self.dispatcher).map(drop)
+        self.snapshots.take(self.dispatcher, |_| Ok(())).map(drop)
     }
 }
 

@@ -61,11 +61,16 @@ impl RestoreRequest {
     }
 }
 
-/// Receives a snapshot and verifies it completely.
+/// Receives a snapshot, verifies it completely, and then calls `confirm`.
 ///
 /// # Errors
-/// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
-pub(crate) fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
+/// The snapshot is invalid, the upload timed out, the server is stopping, the disk failed, or
+/// `confirm` fails.
+pub(crate) fn stage(
+    services: &Services,
+    from: &mut dyn Read,
+    confirm: impl FnOnce() -> io::Result<()>,
+) -> io::Result<StagedSnapshot> {
     // The restart that installs the snapshot opens the configured paths.
     services.data.check_not_moved()?;
 
@@ -76,7 +81,9 @@ pub(crate) fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Stag
     let path =
         services.config.snap_dir().join(format!("{}restore.{number}", names::TEMPORARY_PREFIX));
 
-    let staged = receive(services, from, &path).and_then(|()| check(services, path.clone()));
+    let staged = receive(services, from, &path)
+        .and_then(|()| check(services, path.clone()))
+        .and_then(|staged| confirm().map(|()| staged));
     if staged.is_err() {
         // If this fails, the next start deletes the file.
         let _ = fs::remove_file(&path);

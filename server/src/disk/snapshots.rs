@@ -166,13 +166,21 @@ impl SnapshotRequests {
         self.state.is_cancelled.store(false, Ordering::SeqCst);
     }
 
-    /// Writes a snapshot of the current state and waits for it.
+    /// Writes a snapshot of the current state and waits for it. `confirm` sees the same state.
     ///
     /// # Errors
-    /// The server is not serving, another snapshot takes too long, or the disk has failed.
-    pub(crate) fn take(&self, dispatcher: &Dispatcher) -> io::Result<WrittenSnapshot> {
+    /// The server is not serving, another snapshot takes too long, the disk has failed, or
+    /// `confirm` fails.
+    pub(crate) fn take(
+        &self,
+        dispatcher: &Dispatcher,
+        confirm: impl FnOnce(&Tree) -> io::Result<()>,
+    ) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
-        self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
+        self.write(dispatcher, |tree| match dispatcher.services.status.get().is_serving() {
+            true => confirm(tree),
+            false => Err(syncing()),
+        })
     }
 
     /// Like [`Self::take`], but works without a quorum, provided that the tree is at the zxid
@@ -186,7 +194,9 @@ impl SnapshotRequests {
         committed: Zxid,
     ) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
-        self.write(dispatcher, |zxid| zxid == committed)
+        self.write(dispatcher, |tree| {
+            (tree.last_zxid() == committed).then_some(()).ok_or_else(syncing)
+        })
     }
 
     /// Waits until no snapshot is running, and then sets `is_running` for the caller.
@@ -204,23 +214,20 @@ impl SnapshotRequests {
         Ok(())
     }
 
-    /// Starts a snapshot and waits for it, if `may_write` accepts the tree's last zxid.
+    /// Starts a snapshot and waits for it, if `check` accepts the tree.
     ///
-    /// `may_write` is called under the tree lock, after the caller has waited for its turn. The
+    /// `check` is called under the tree lock, after the caller has waited for its turn. The
     /// tree may have been replaced during that wait, because [`Self::cancel`] stops only the
     /// running snapshot.
     fn write(
         &self,
         dispatcher: &Dispatcher,
-        may_write: impl FnOnce(Zxid) -> bool,
+        check: impl FnOnce(&Tree) -> io::Result<()>,
     ) -> io::Result<WrittenSnapshot> {
         let mut tree = dispatcher.tree_for_writing();
-        if !may_write(tree.last_zxid()) {
+        if let Err(error) = check(&tree) {
             self.state.is_running.store(false, Ordering::SeqCst);
-            return Err(io::Error::new(
-                io::ErrorKind::ResourceBusy,
-                "this server is syncing with the leader",
-            ));
+            return Err(error);
         }
 
         let (done, outcome) = sync_channel(1);
@@ -235,6 +242,10 @@ impl SnapshotRequests {
             unreachable!("one snapshot runs at a time, so its queue is empty");
         }
     }
+}
+
+fn syncing() -> io::Error {
+    io::Error::new(io::ErrorKind::ResourceBusy, "this server is syncing with the leader")
 }
 
 /// The state of the snapshot thread.

@@ -15,6 +15,7 @@ mod learner_lag;
 mod limits;
 mod ports;
 mod progress;
+mod refused_backups;
 mod refused_clients;
 mod replaced_data;
 
@@ -35,6 +36,7 @@ use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PacketKind, Peer, Role, Sid};
 use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};
+use refused_backups::RefusedBackups;
 use refused_clients::RefusedClients;
 use replaced_data::Replacements;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +65,7 @@ pub(crate) struct HealthObservations {
     pub limits: LimitObservations,
     pub refused_connections: RefusedConnections,
     pub refused_clients: RefusedClients,
+    pub refused_backups: RefusedBackups,
     pub ports: PortObservations,
     pub disk_writes: DiskWrites,
     pub replacements: Replacements,
@@ -120,6 +123,7 @@ impl HealthObservations {
             limits: LimitObservations::default(),
             refused_connections: RefusedConnections::default(),
             refused_clients: RefusedClients::default(),
+            refused_backups: RefusedBackups::default(),
             ports: PortObservations::default(),
             disk_writes: DiskWrites::default(),
             replacements: Replacements::default(),

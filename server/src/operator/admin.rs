@@ -3,14 +3,16 @@
 //!
 //! It listens before the database is loaded and until shutdown completes, so that probes get a
 //! response throughout. [`AdminServer::attach`] connects it to the running server.
-//! [`endpoint`] lists what each request needs, and [`authorization`] checks it.
+//! [`endpoint`] finds what a request needs, and [`authorization`] checks it.
 
+mod all_data;
 mod authorization;
 mod beans;
 mod commands;
 mod console;
 mod download;
 mod endpoint;
+mod listable;
 mod login_proxy;
 mod operations;
 mod probes;
@@ -29,7 +31,7 @@ use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::refusal::Refusal;
 use crate::operator::views::Views;
 use crate::system::locks::unpoisoned;
-use authorization::{Denial, authorize};
+use authorization::{Denial, authorize, listing_identities};
 use endpoint::Endpoint;
 use log::info;
 use operations::{
@@ -39,6 +41,7 @@ use oxkeeper_admin_api::commands::TraceMask;
 use oxkeeper_admin_api::routes::{Route, TraceMaskQuery};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_config::{AdminConfig, Failure, MetricsProvider, ServerConfig};
+use oxkeeper_monitor::admin::access::Access;
 use oxkeeper_monitor::admin::commands::{AdminCommand, AdminView, NOT_SERVING};
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
 use oxkeeper_monitor::admin::metrics_page;
@@ -185,7 +188,7 @@ impl AdminServer {
             display_address(config),
             config.command_url
         );
-        if config.console_enabled {
+        if config.console.is_enabled() {
             let address = config.address.filter(|address| !address.is_unspecified());
             let address = address.map_or_else(
                 || format!("localhost:{port}"),
@@ -238,8 +241,12 @@ impl AdminServer {
             (Err(Denial::Caller(refusal, _) | Denial::Request(refusal)), ..) => {
                 with_allow_header(refuse_command(name, &refusal), endpoint)
             }
-            (Ok(_), AdminCommand::Snapshot, Some(attached)) => self.snapshot(&attached, request),
-            (Ok(_), AdminCommand::Restore, Some(attached)) => self.restore(attached, body),
+            (Ok(ids), AdminCommand::Snapshot, Some(attached)) => {
+                self.snapshot(&attached, request, &ids)
+            }
+            (Ok(ids), AdminCommand::Restore, Some(attached)) => {
+                self.restore(attached, request, &ids, body)
+            }
             (Ok(ids), AdminCommand::ShedConnections, Some(attached)) => {
                 let call = Call { attached: &attached, request, ids: &ids };
                 shedding::respond(&call, shedding::run(&self.config, &call, body))
@@ -247,12 +254,17 @@ impl AdminServer {
             (Ok(_), AdminCommand::SetTraceMask, attached) => {
                 set_trace_mask(attached.as_deref(), request)
             }
-            (Ok(_), _, attached) => self.render(command, attached.as_deref()),
+            (Ok(_), _, attached) => self.render(command, attached.as_deref(), request),
         }
     }
 
     /// Answers a command that reports or resets statistics.
-    fn render(&self, command: AdminCommand, attached: Option<&AttachedServer>) -> Response {
+    fn render(
+        &self,
+        command: AdminCommand,
+        attached: Option<&AttachedServer>,
+        request: &Request,
+    ) -> Response {
         let _response_guard = unpoisoned(self.response_lock.lock());
         let Some(attached) = attached else { return json(200, without_server(command)) };
         match command {
@@ -261,7 +273,11 @@ impl AdminServer {
             AdminCommand::ObserverConnectionStatReset => attached.reset_traffic(),
             _ => {}
         }
-        json(200, attached.render(command))
+
+        let rule = Endpoint::Command(command).rule(&self.config, request);
+        let lists_paths = rule.is_some_and(|rule| rule.access == Access::Listing);
+        let ids = lists_paths.then(|| listing_identities(attached, request)).flatten();
+        json(200, attached.render(command, ids.as_deref()))
     }
 
     /// Answers the routes that ZooKeeper does not have.
@@ -274,7 +290,7 @@ impl AdminServer {
             Err(denial) => return deny_route(route, attached, request, denial),
         };
 
-        let has_console = self.config.console_enabled;
+        let has_console = self.config.console.is_enabled();
         let call = attached.map(|attached| Call { attached, request, ids: &ids });
         match (route, call) {
             (Some(Route::Livez), _) => liveness(attached),
@@ -291,7 +307,7 @@ impl AdminServer {
             (Some(route @ (Route::Disconnect | Route::EndSession)), Some(call)) => {
                 execute_end_action(&call, Ok(()), route)
             }
-            (_, Some(call)) if has_console && request.path.starts_with("/api/") => {
+            (Some(_), Some(call)) if has_console && request.path.starts_with("/api/") => {
                 console::handle(&self.config, &self.response_lock, &call, body)
             }
             _ if has_console => console::serve_file(&self.page, request),

@@ -85,6 +85,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
             .reached_limits(now.mono_ms, sees_clients),
         oversized_requests: observations.refused_clients.oversized_requests(sees_clients),
         sessions_ahead: observations.refused_clients.sessions_ahead(last_zxid, sees_clients),
+        refused_backups: observations.refused_backups.latest(now.mono_ms, sees_clients),
         dropped_log_lines: logging::dropped_while_stalled(),
         unserved_ports: super::ports::unserved(services),
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),

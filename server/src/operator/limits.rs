@@ -70,6 +70,19 @@ pub(crate) fn can_read_path(
     readable.is_some_and(|count| count >= path.matches('/').count() || bypasses_acls(schemes, ids))
 }
 
+/// Returns whether these identities could find the children of a znode: it exists, and they may
+/// read it and each one above it. The root's path may be empty.
+pub(crate) fn can_list_children(
+    services: &Services,
+    tree: &Tree,
+    ids: &[Identity],
+    path: &str,
+) -> bool {
+    let path = if path.is_empty() { "/" } else { path };
+    can_read_path(services, tree, ids, path)
+        && (tree.get(path).is_some() || bypasses_acls(&services.schemes, ids))
+}
+
 /// Returns whether no ACL can deny these identities anything, as for the super user.
 pub(crate) fn bypasses_acls(schemes: &Schemes, ids: &[Identity]) -> bool {
     let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];

@@ -46,8 +46,11 @@ fn helm_rejects_invalid_values_and_names_them() {
         ("podLabels.app\\.kubernetes\\.io/name=x", &["app.kubernetes.io/name"]),
         ("extraEnvVars[0].name=ZOO_CFG_EXTRA", &["the value options"]),
         ("extraVolumes[0].name=conf", &["volume conf"]),
-        ("backup.enabled=true", &["backup.existingClaim"]),
-        ("backup.enabled=true,options.enforce.auth.enabled=true", &["backup.existingSecret"]),
+        ("backup.enabled=true,backup.existingSecret=s", &["backup.existingClaim"]),
+        (
+            "backup.enabled=true,backup.existingClaim=c",
+            &["backup.existingSecret", "kubectl create"],
+        ),
         ("restore.snapshot=latest,restore.existingClaim=c", &["members=1"]),
     ] {
         let error = helm_template(&chart_directory(), &["--set", values]).expect_err(values);
@@ -160,7 +163,7 @@ fn helm_network_policy_limits_jobs_to_their_ports() {
     let values = "
 members: 5
 sizeSignal: {enabled: true}
-backup: {enabled: true, existingClaim: backups}
+backup: {enabled: true, existingClaim: backups, existingSecret: s}
 networkPolicy: {metrics: [{namespaceSelector: {}}]}
 commonLabels: {app.kubernetes.io/name: oxkeeper}
 pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
@@ -168,6 +171,7 @@ pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
     let manifests = Manifests::render(values, &[]);
     assert_eq!(manifests.object("ConfigMap")["data"]["size"], "5");
     assert!(manifests.variables()["ZOO_CFG_EXTRA"].contains("ensembleSizeFile=/ensemble/size"));
+    assert!(!manifests.variables()["ZOO_CFG_EXTRA"].contains("admin.snapshot.enabled"));
     let backup = &manifests.object("CronJob")["spec"]["jobTemplate"];
     for (job, name, port) in
         [(backup, "backup", "admin"), (manifests.object("Job"), "resize", "metrics")]
@@ -201,7 +205,7 @@ pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
 #[test]
 #[ignore = "needs helm"]
 fn helm_does_not_retry_a_backup_after_a_zxid_regression() {
-    let values = "backup: {enabled: true, existingClaim: backups}";
+    let values = "backup: {enabled: true, existingClaim: backups, existingSecret: s}";
     for (version, retries, fatal) in [("1.25.0", 0, Value::Null), ("1.26.0", 2, json!([3]))] {
         let manifests = Manifests::render(values, &["--kube-version", version]);
         let job = &manifests.object("CronJob")["spec"]["jobTemplate"]["spec"];

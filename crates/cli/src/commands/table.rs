@@ -311,7 +311,7 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
         "setAcl",
         "Set the ACL of a znode",
         "[-s] [-v version] [-R] path acl",
-        "setAcl /app auth::cdrwa,world:anyone:r",
+        "setAcl /app digest:ops:HASH:cdrwa,world:anyone:r",
         &[
             STAT,
             value("v", "Fail unless the ACL has this version"),

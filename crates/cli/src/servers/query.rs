@@ -5,6 +5,7 @@ use crate::servers::address::Address;
 use crate::servers::health::Health;
 use crate::servers::http;
 use crate::servers::srvr::Srvr;
+use oxkeeper_admin_api::ErrorResponse;
 use oxkeeper_admin_api::commands::Configuration;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::{Connection, Security, ask_host};
@@ -168,20 +169,19 @@ impl AdminServer {
     /// Requests a path, and parses the response as JSON.
     ///
     /// # Errors
-    /// There is no answer in JSON.
+    /// There is no answer in JSON. A denial has the kind `PermissionDenied` and the server's text.
     pub(crate) fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
-        serde_json::from_str(&self.get(path)?)
-            .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
-    }
-
-    /// Returns the body of an answer with any status.
-    ///
-    /// # Errors
-    /// The AdminServer does not answer.
-    pub(crate) fn get(&self, path: &str) -> io::Result<String> {
         let Address { host, port } = &self.address;
         let connection = Connection::open_host(&self.security, host, *port, TIMEOUT)?;
-        http::get(connection, &self.address, path, None)?.text()
+        let response = http::get(connection, &self.address, path, None)?;
+        let is_denied = matches!(response.status, 401 | 403);
+        let text = response.text()?;
+
+        if is_denied && let Ok(ErrorResponse { error, .. }) = serde_json::from_str(&text) {
+            return Err(io::Error::new(ErrorKind::PermissionDenied, error));
+        }
+        serde_json::from_str(&text)
+            .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
     }
 }
 

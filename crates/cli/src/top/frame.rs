@@ -198,28 +198,32 @@ impl Frame<'_> {
 
     /// Lists the servers that refuse some commands, and how to allow them.
     fn advice(&self) -> Vec<String> {
-        let mut servers_by_commands: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
+        let mut servers_by_cause: BTreeMap<(&[&str], Option<&str>), Vec<&str>> = BTreeMap::new();
         for server in self.servers {
             if let Some(sample) =
                 server.sample.as_ref().ok().filter(|sample| !sample.disallowed_commands.is_empty())
             {
-                servers_by_commands
-                    .entry(&sample.disallowed_commands)
-                    .or_default()
-                    .push(&server.name);
+                let cause = (&sample.disallowed_commands[..], sample.admin_denial.as_deref());
+                servers_by_cause.entry(cause).or_default().push(&server.name);
             }
         }
 
-        let texts = servers_by_commands.into_iter().map(|(commands, servers)| {
-            format!(
-                "No output of {} from {}: neither four-letter commands nor an AdminServer \
-                 provide it. Add {} to the existing 4lw.commands.whitelist in zoo.cfg, or pass \
-                 the AdminServer's port with top -a PORT (for HTTPS, add \
-                 -Dzookeeper.ssl.trustStore.location=FILE before top)",
-                commands.join(", "),
-                servers.join(", "),
-                commands.join(",")
-            )
+        let texts = servers_by_cause.into_iter().map(|((commands, denial), servers)| {
+            let missing =
+                format!("No output of {} from {}", commands.join(", "), servers.join(", "));
+            let whitelist =
+                format!("{} to the existing 4lw.commands.whitelist in zoo.cfg", commands.join(","));
+            match denial {
+                Some(denial) => format!(
+                    "{missing}. The AdminServer says: {} Alternatively, add {whitelist}",
+                    crate::escape_controls(denial)
+                ),
+                None => format!(
+                    "{missing}: neither four-letter commands nor an AdminServer provide it. Add \
+                     {whitelist}, or pass the AdminServer's port with top -a PORT (for HTTPS, add \
+                     -Dzookeeper.ssl.trustStore.location=FILE before top)"
+                ),
+            }
         });
         texts.flat_map(|text| wrap(&text, self.width)).collect()
     }
@@ -448,6 +452,28 @@ mod tests {
             text.contains("No output of mntr, cons from a:2181:")
                 && text.contains("Add mntr,cons to the existing 4lw.commands.whitelist"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn denial_of_the_admin_server_is_quoted() {
+        let mut servers = servers();
+        let sample = servers[0].sample.as_mut().expect("an answer");
+        sample.disallowed_commands = vec!["busy"];
+        sample.admin_denial = Some("Set oxkeeper.console.enabled=true.".to_owned());
+        let frame = Frame {
+            servers: &servers,
+            width: 200,
+            height: 24,
+            interval: Duration::from_secs(1),
+            has_colours: false,
+            sort: SortOrder::default(),
+        };
+        assert_eq!(
+            frame.advice(),
+            ["No output of busy from a:2181. The AdminServer says: Set \
+              oxkeeper.console.enabled=true. Alternatively, add busy to the existing \
+              4lw.commands.whitelist in zoo.cfg"]
         );
     }
 

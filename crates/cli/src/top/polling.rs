@@ -152,7 +152,7 @@ fn poll_details(
         }
 
         let known = admin_server.get().and_then(Option::as_ref);
-        if known.is_some_and(|admin| sample.read_admin(admin, command).is_ok()) {
+        if known.is_some_and(|admin| sample.read_admin(admin, command)) {
             continue;
         }
 
@@ -171,7 +171,7 @@ fn poll_details(
         }
 
         let admin = admin_server.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
-        if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, command).is_err()) {
+        if known.is_some() || admin.is_none_or(|admin| !sample.read_admin(admin, command)) {
             sample.disallowed_commands.push(command);
         }
     }

@@ -59,6 +59,8 @@ pub(super) struct Sample {
     pub findings: Vec<Finding>,
     /// Commands that the server does not allow, if its AdminServer does not answer in their place.
     pub disallowed_commands: Vec<&'static str>,
+    /// Why the AdminServer has denied the first of those commands.
+    pub admin_denial: Option<String>,
 }
 
 /// A client connection.
@@ -147,7 +149,16 @@ impl Sample {
     }
 
     /// Fetches the equivalent of a four-letter command from the AdminServer.
-    pub(super) fn read_admin(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
+    /// Returns whether the AdminServer has provided it.
+    pub(super) fn read_admin(&mut self, admin: &AdminServer, command: &str) -> bool {
+        let Err(error) = self.fetch(admin, command) else { return true };
+        if error.kind() == io::ErrorKind::PermissionDenied {
+            self.admin_denial.get_or_insert_with(|| error.to_string());
+        }
+        false
+    }
+
+    fn fetch(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
         match command {
             "mntr" => {
                 let figures: BTreeMap<String, Value> = admin.command("monitor")?;
@@ -156,9 +167,7 @@ impl Sample {
             }
             "clts" => {
                 if !self.read_usage(&admin.json(Route::Clients.path())?) {
-                    return Err(io::Error::other(
-                        "the console is disabled, or requires authentication",
-                    ));
+                    return Err(io::Error::other("the console is disabled"));
                 }
             }
             "cons" => {

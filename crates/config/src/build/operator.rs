@@ -8,7 +8,7 @@ use oxkeeper_tls::ClientAuth;
 use super::Loader;
 use crate::four_letter::{Command, Whitelist};
 use crate::key::Key;
-use crate::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig, rows};
+use crate::{AdminConfig, Exposure, MetricsProvider, MetricsTls, OperatorConfig, rows};
 
 impl Loader {
     /// Sets the AdminServer, metrics and logging options that have no setter in their row.
@@ -40,6 +40,17 @@ impl Loader {
 
         config.address = self.resolve_host(rows::ADMIN_ADDRESS);
         config.host_names = self.get(rows::ADMIN_HOST_NAMES).unwrap_or_default();
+        config.snapshot = self.exposure(rows::ADMIN_SNAPSHOT);
+        config.restore = self.exposure(rows::ADMIN_RESTORE);
+        config.console = self.exposure(rows::CONSOLE);
+    }
+
+    fn exposure(&self, key: Key<bool>) -> Exposure {
+        match (self.get(key), self.has_value(key)) {
+            (false, _) => Exposure::Disabled,
+            (true, false) => Exposure::Implicit,
+            (true, true) => Exposure::Explicit,
+        }
     }
 
     fn metrics_provider(&mut self) -> MetricsProvider {

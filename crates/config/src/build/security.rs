@@ -173,29 +173,4 @@ impl Loader {
         }
         Some(Secret(digest)).filter(|digest| !digest.0.is_empty())
     }
-
-    /// Warns if the AdminServer commands `snapshot` and `restore` require less authentication than
-    /// the client port. As in ZooKeeper, they check only the ACL of `/`, so with an open ACL anyone
-    /// can read or replace the whole tree through them.
-    pub(super) fn warn_of_admin_bypass(&mut self, config: &ServerConfig) {
-        let Some(admin) = &config.operator.admin else { return };
-        let needs_auth = config.security.enforced_schemes.is_some();
-        let needs_certificate = config.security.is_secure_only
-            && self.get(rows::TLS_CLIENT_AUTH).eq_ignore_ascii_case("need");
-        let admin_needs_certificate = admin.force_https && admin.need_client_auth;
-        let is_client_port_stricter = needs_auth || (needs_certificate && !admin_needs_certificate);
-        let has_extra_admin_auth = admin.snapshot_requires_auth || admin.requires_auth;
-
-        for (name, is_enabled) in
-            [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
-        {
-            if is_enabled && is_client_port_stricter && !has_extra_admin_auth {
-                self.warn(format!(
-                    "the AdminServer command {name} bypasses the authentication required of \
-                     clients: it accepts any user and password unless / has an ACL. Set an ACL on \
-                     /, oxkeeper.admin.requireAuth=true, or admin.{name}.enabled=false"
-                ));
-            }
-        }
-    }
 }

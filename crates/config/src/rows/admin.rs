@@ -46,27 +46,27 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().need_client_auth = v.bool())),
     }
 
-    /// Enables the command `snapshot`.
-    "admin.snapshot.enabled" => {
+    /// Enables the command `snapshot`. An explicit `true` also admits [more
+    /// callers](access-control.md#snapshot-and-restore), such as users named in the ACL of `/`.
+    "admin.snapshot.enabled" as ADMIN_SNAPSHOT: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
-        status: Supported(Set(|c, v| c.operator.admin_mut().snapshot_enabled = v.bool())),
+        status: Supported(ByKey),
     }
 
-    /// Enables the command `restore`.
-    "admin.restore.enabled" => {
+    /// Enables the command `restore`. An explicit `true` has the same effect as for `snapshot`.
+    "admin.restore.enabled" as ADMIN_RESTORE: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
-        status: Supported(Set(|c, v| c.operator.admin_mut().restore_enabled = v.bool())),
+        status: Supported(ByKey),
     }
 
-    /// Restricts every AdminServer request that changes something, and `snapshot`, to the super
-    /// user and to users named in the ACL of `/`. (Oxkeeper only.)
+    /// Restricts every AdminServer request that changes something, and `snapshot`, to the superuser
+    /// and to users named in the ACL of `/`, for local callers too. (Oxkeeper only.)
     "oxkeeper.admin.requireAuth" => {
         scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
         status: Supported(Set(|c, v| c.operator.admin_mut().requires_auth = v.bool())),
     }
 
-    /// Restricts the `snapshot` and `restore` commands to the super user and to users named in the
-    /// ACL of `/`. Otherwise a `world:anyone` entry admits any password. (Oxkeeper only.)
+    /// Like `oxkeeper.admin.requireAuth`, but only for `snapshot` and `restore`. (Oxkeeper only.)
     "oxkeeper.admin.snapshot.requireAuth" => {
         scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
         status: Supported(Set(|c, v| c.operator.admin_mut().snapshot_requires_auth = v.bool())),
@@ -119,10 +119,12 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().log_level_enabled = v.bool())),
     }
 
-    /// Serves the console at `/` of the AdminServer. (Oxkeeper only.)
-    "oxkeeper.console.enabled" => {
+    /// Serves the console at `/` of the AdminServer. It shows znodes and clients only to [local
+    /// callers](access-control.md#local-callers) and the superuser, unless this is explicitly
+    /// `true`. (Oxkeeper only.)
+    "oxkeeper.console.enabled" as CONSOLE: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
-        status: Supported(Set(|c, v| c.operator.admin_mut().console_enabled = v.bool())),
+        status: Supported(ByKey),
     }
 
     /// Lets the console create, change and delete znodes, with the authenticated user's

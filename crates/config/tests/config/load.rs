@@ -759,7 +759,11 @@ fn admin_and_metrics_options_are_parsed() {
         (admin.address, admin.port, admin.command_url.as_str(), admin.idle_timeout_ms),
         (None, 8080, "/commands", 30_000)
     );
-    assert!(admin.console_enabled && !admin.console_edit && !operator.audit);
+    assert!(
+        admin.console == oxkeeper_config::Exposure::Implicit
+            && !admin.console_edit
+            && !operator.audit
+    );
     assert_eq!((operator.metrics, operator.log_file_bytes), (MetricsProvider::Default, 256 << 20));
     assert_eq!(load("admin.enableServer=false", "").unwrap().config.operator.admin, None);
     let lines = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\

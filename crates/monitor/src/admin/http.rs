@@ -8,6 +8,7 @@
 
 mod body;
 mod head;
+mod locality;
 pub mod pause;
 mod response;
 mod slots;
@@ -70,6 +71,8 @@ pub struct Request {
     headers: Vec<(String, String)>,
     /// The socket's peer address, never taken from a header. IPv4-mapped addresses appear as IPv4.
     pub peer: SocketAddr,
+    /// Whether both ends of the connection are loopback addresses.
+    is_over_loopback: bool,
     /// The client's certificate, verified against the port's trust store.
     pub certificate: Option<Certificate>,
 }

@@ -20,7 +20,7 @@ use oxkeeper_config::ServerConfig;
 pub const TRACE_MASK_DEFAULT: i64 = 0x132;
 
 /// The data for all four-letter commands.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct ServerView<'a> {
     /// Whether the server is serving requests. If not, most commands print only "not currently
     /// serving requests".

@@ -20,6 +20,7 @@ mod non_voter;
 mod other_members;
 mod pending_config;
 mod quorum;
+pub(super) mod refused_backups;
 pub(super) mod refused_clients;
 pub(super) mod replaced_data;
 pub(super) mod security;
@@ -130,6 +131,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(facts.connection_limits.iter().map(connections::finding));
     drafts.extend(refused_clients::oversized_requests(facts));
     drafts.extend(refused_clients::sessions_ahead(facts));
+    drafts.extend(facts.refused_backups.iter().map(refused_backups::finding));
     drafts.extend(clock::finding(facts));
     drafts.extend(security::findings(facts));
     drafts.extend(keeper_znodes(facts));

@@ -104,6 +104,8 @@ pub struct Facts {
     pub oversized_requests: Option<OversizedRequests>,
     /// The refused sessions that have seen a zxid which this server still lacks.
     pub sessions_ahead: Vec<SessionAhead>,
+    /// The latest refusals of `snapshot` and `restore`.
+    pub refused_backups: Vec<super::RefusedBackup>,
     /// While the reader of the server's log has stopped, how many lines were dropped.
     pub dropped_log_lines: Option<u64>,
     /// The configured ports that the server runs without.

@@ -1,10 +1,12 @@
-//! Tree scans for admin commands. Each is resumable, so that a long report holds the tree's lock
-//! only briefly at a time.
+//! Tree scans for admin commands. Those of znodes are resumable, so that a long report holds the
+//! tree's lock only briefly at a time.
 
 use crate::tree::node::Node;
 use crate::tree::{ROOT, Tree};
+use crate::znode::acls::OPEN;
 use crate::znode::owners::OwnerKind;
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{AclList, SessionId};
+use std::collections::BTreeMap;
 
 /// The position of a walk over all ephemeral nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,25 @@ impl Tree {
             }
         }
         None
+    }
+
+    /// Returns each ACL that a znode has, or that the snapshot of an open view contains.
+    pub fn acls(&self) -> impl Iterator<Item = &AclList> {
+        self.acls.iter().map(|(_, list, _)| list)
+    }
+
+    /// Returns the ACLs of the znodes outside a small subtree, and the open ACL.
+    pub fn acls_outside(&self, path: &str) -> impl Iterator<Item = &AclList> {
+        let mut uses_inside: BTreeMap<u32, u32> = BTreeMap::new();
+        let mut pending = Vec::from_iter(self.get(path));
+        while let Some(node) = pending.pop() {
+            *uses_inside.entry(self.slots.get(node.id().0).acl).or_default() += 1;
+            pending.extend(node.child_nodes().map(|(_, child)| child));
+        }
+
+        self.acls.iter().filter_map(move |(index, list, uses)| {
+            (index == OPEN || uses > uses_inside.get(&index).copied().unwrap_or(0)).then_some(list)
+        })
     }
 
     /// Returns the root, and then the node for each component of `path`. Stops before the first

@@ -194,6 +194,12 @@ impl Acls {
         self.free.push(index);
     }
 
+    /// Returns all ACLs, each with its index and the number of nodes that have it.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &AclList, u32)> {
+        let entries = (0..).zip(&self.entries);
+        entries.filter_map(|(index, entry)| entry.as_ref().map(|it| (index, &it.list, it.uses)))
+    }
+
     /// Returns the number of ACLs that a snapshot taken now would contain.
     pub(crate) fn known_count(&self) -> u32 {
         self.known

@@ -70,7 +70,7 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
   {{- end -}}
 {{- end -}}
 {{- if (.Values.backup).enabled -}}
-  {{- if .Values.backup.existingSecret }}{{ $_ := set $options "oxkeeper.admin.snapshot.requireAuth" "true" }}{{ end -}}
+  {{- $_ := set $options "oxkeeper.admin.snapshot.requireAuth" "true" -}}
   {{- /* The AdminServer uses the quorum certificate. Backups then use HTTPS, and probes stay on HTTP. */ -}}
   {{- if ((.Values.tls).quorum).enabled }}{{ $_ := set $options "admin.portUnification" "true" }}{{ end -}}
 {{- end -}}

@@ -3,13 +3,8 @@
 {{- $options := include "oxkeeper.options" . | fromJson }}
 {{- $on := dict }}
 {{- range $option, $text := $options }}{{ $_ := set $on $option (eq (lower $text) "true") }}{{ end }}
-{{- $needsCertificate := and (hasKey $options "secureClientPort") (eq (get $options "ssl.clientAuth" | default "need" | lower) "need") }}
-{{- $needsSasl := or ((.Values.auth).client).enabled (get $on "sessionRequireClientSASLAuth") (get $on "enforce.auth.enabled") }}
-{{- range .Values.extraEnvVars }}
-{{- if regexMatch "(?i)(^ZOO_ENABLE_AUTH|sessionRequireClientSASLAuth|enforce.auth.enabled)=(yes|true|1|<nil>)" (printf "%s=%v" .name .value) }}{{ $needsSasl = true }}{{ end }}
-{{- end }}
-{{- if and (or $needsSasl $needsCertificate) (not $backup.existingSecret) }}
-{{- fail "clients authenticate, so the backup must too: set backup.existingSecret to a Secret whose key backup-credentials is USER:PASSWORD" }}
+{{- if not $backup.existingSecret }}
+{{- fail (printf "backup.enabled needs the superuser's credentials. Create them with `kubectl create secret generic zk-backup -n %s --from-literal=backup-credentials=\"backup:$(openssl rand -hex 16)\"`, and set backup.existingSecret=zk-backup" .Release.Namespace) }}
 {{- end }}
 {{- if eq (get $options "admin.snapshot.enabled" | lower) "false" }}
 {{- fail "backup.enabled needs the snapshot command; remove options.admin.snapshot.enabled" }}
@@ -28,9 +23,7 @@ containers:
       - --to=/backup
       - --retain={{ $backup.retain | default 24 | int }}
       - --timeout={{ $backup.timeoutSeconds | default 600 | int }}s
-      {{- if $backup.existingSecret }}
       - --auth-file=/secrets/auth-backup/backup-credentials
-      {{- end }}
       {{- if $mountsTls }}
       - -Dzookeeper.ssl.trustStore.location=/secrets/tls-quorum/ca.crt
       {{- if get $on "admin.needClientAuth" }}
@@ -44,9 +37,7 @@ containers:
     resources: {{ $backup.resources | default .Values.resources | toJson }}
     volumeMounts:
       - { name: backup, mountPath: /backup }
-      {{- if $backup.existingSecret }}
       - { name: auth-backup, mountPath: /secrets/auth-backup, readOnly: true }
-      {{- end }}
       {{- if $mountsTls }}
       - { name: tls-quorum, mountPath: /secrets/tls-quorum, readOnly: true }
       {{- end }}
@@ -57,12 +48,10 @@ volumes:
   - name: backup
     persistentVolumeClaim:
       claimName: {{ required "backup.enabled needs the name of a PersistentVolumeClaim in backup.existingClaim" $backup.existingClaim | quote }}
-  {{- with $backup.existingSecret }}
   - name: auth-backup
     secret:
-      secretName: {{ quote . }}
+      secretName: {{ quote $backup.existingSecret }}
       items: [{ key: backup-credentials, path: backup-credentials }]
-  {{- end }}
   {{- if $mountsTls }}
   - name: tls-quorum
     secret:

@@ -1,29 +1,32 @@
 //! Authentication and authorisation for the AdminServer. Every command and route passes
 //! [`authorize`] before its handler runs.
 //!
-//! Routes under `/api/` admit only callers whom a client port would admit ([`caller_identities`]),
-//! so HTTP cannot bypass client authentication. ZooKeeper's commands keep ZooKeeper's rules.
-//! [`reject_cross_site`] protects both against cross-site request forgery and DNS rebinding.
+//! [`oxkeeper_monitor::admin::access::RULES`] says what each endpoint demands. Most routes under
+//! `/api/` admit only callers whom a client port would admit ([`caller_identities`]), so HTTP cannot
+//! bypass client authentication. [`reject_cross_site`] protects against cross-site request forgery
+//! and DNS rebinding.
 
-use super::endpoint::{Access, Action, Endpoint};
-use super::{AdminServer, AttachedServer};
+use super::endpoint::{Action, Endpoint};
+use super::{AdminServer, AttachedServer, login_proxy};
 use crate::operator::https;
 use crate::operator::limits::can_read_path;
 use crate::operator::refusal::Refusal;
 use crate::tls::{self, ClientAuth, Family};
 use log::warn;
 use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
-use oxkeeper_config::AdminConfig;
+use oxkeeper_config::{AdminConfig, Exposure};
+use oxkeeper_monitor::admin::access::{Access, Grant, Remote, Rule};
 use oxkeeper_monitor::admin::commands::NOT_SERVING;
 use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::perms;
 use std::net::{IpAddr, SocketAddr};
 
-const ALL_PERMISSIONS: [i32; 5] =
+pub(super) const ALL_PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 const AUTH_MISSING: &str = "Auth info is missing for the command";
 const AUTH_FAILED: &str = "Not authenticated";
+const NAMED_ONLY: &str = "a remote caller must be the superuser, or be named in the ACL of /";
 const CROSS_SITE: &str = "Cross-site request rejected. Use curl, or a link on this server's own \
                           pages. A proxy must pass the browser's host and port in Host or \
                           X-Forwarded-Host";
@@ -48,10 +51,15 @@ pub(super) fn authorize(
     request: &Request,
 ) -> Result<Vec<Identity>, Denial> {
     let config = &server.config;
-    let access = endpoint.access(config, request);
+    let Some(rule) = endpoint.rule(config, request) else {
+        return Err(Denial::Request(Refusal::new(500, "This endpoint has no access rule")));
+    };
+
     let check_caller = || {
         let mut ids = Vec::new();
-        match check_access(config, attached, access, request, &mut ids) {
+        let outcome = check_access(config, attached, rule.access, request, &mut ids)
+            .and_then(|()| check_remote(config, attached, rule, request, &mut ids));
+        match outcome {
             Ok(()) => Ok(ids),
             Err(refusal) => Err(Denial::Caller(refusal, ids)),
         }
@@ -70,7 +78,7 @@ pub(super) fn authorize(
     // The order decides the status of a request with several faults.
     match endpoint {
         // ZooKeeper checks these credentials before the method.
-        Endpoint::Command(_) if access == Access::Snapshot => {
+        Endpoint::Command(_) if rule.access == Access::AllData => {
             let ids = check_caller()?;
             check_method()?;
             check_origin()?;
@@ -89,7 +97,7 @@ pub(super) fn authorize(
     }
 }
 
-/// Checks the caller. `ids` receives its identities, even after a refusal.
+/// Checks what every caller needs. `ids` receives its identities, even after a refusal.
 fn check_access(
     config: &AdminConfig,
     attached: Option<&AttachedServer>,
@@ -104,12 +112,12 @@ fn check_access(
             .ok_or_else(|| Refusal::new(503, "The server is starting or stopping."))
     };
     let check_change = || match config.requires_auth {
-        true => check_operator(server()?, request, &mut Vec::new(), &ALL_PERMISSIONS),
+        true => check_operator(server()?, request, &mut Vec::new(), &ALL_PERMISSIONS, false),
         false => Ok(()),
     };
 
     match access {
-        Access::Anybody => {}
+        Access::Anybody | Access::Listing => {}
         Access::Change => check_change()?,
         Access::Client => *ids = caller_identities(server()?, request)?,
         Access::Console => *ids = caller_identities(running_server()?, request)?,
@@ -122,11 +130,71 @@ fn check_access(
             without_certificate.certificate = None;
             *ids = caller_identities(running_server()?, &without_certificate)?;
         }
-        Access::Snapshot => check_snapshot_user(server()?, request)?,
-        Access::Operator => check_operator(server()?, request, ids, &ALL_PERMISSIONS)?,
-        Access::SessionAdmin => check_operator(server()?, request, ids, &[perms::ADMIN])?,
+        Access::AllData => *ids = check_snapshot_user(server()?, request)?,
+        Access::Operator => check_operator(server()?, request, ids, &ALL_PERMISSIONS, false)?,
+        Access::SessionAdmin => {
+            check_operator(server()?, request, ids, &[perms::ADMIN], false).map_err(|refusal| {
+                refusal.with_remedy("authenticate as a user with ADMIN permission on /.")
+            })?;
+        }
     }
     Ok(())
+}
+
+/// Checks what a remote caller needs in addition.
+fn check_remote(
+    config: &AdminConfig,
+    attached: Option<&AttachedServer>,
+    rule: &Rule,
+    request: &Request,
+    ids: &mut Vec<Identity>,
+) -> Result<(), Refusal> {
+    match rule.remote {
+        Remote::Named if !request.is_local() => {
+            let attached = attached.ok_or_else(|| Refusal::new(503, NOT_SERVING))?;
+            let permissions: &[i32] = match rule.access {
+                Access::SessionAdmin => &[perms::ADMIN],
+                _ => &ALL_PERMISSIONS,
+            };
+            check_operator(attached, request, ids, permissions, true)
+                .map_err(|refusal| refusal.with_remedy(NAMED_ONLY))
+        }
+        // `all_data` checks this later, so that ZooKeeper's refusals keep their status codes.
+        Remote::Superuser(_) if rule.access == Access::AllData => Ok(()),
+        Remote::Superuser(grant) if !opens_to(config, grant, request, ids) => Err(Refusal::new(
+            403,
+            format!(
+                "Znodes and clients are shown only on localhost and to the superuser. To show \
+                 them to other machines, set {}=true in zoo.cfg.",
+                grant.option()
+            ),
+        )),
+        Remote::Nothing | Remote::Named | Remote::Superuser(_) => Ok(()),
+    }
+}
+
+/// Returns whether a caller meets [`Remote::Superuser`].
+pub(super) fn opens_to(
+    config: &AdminConfig,
+    grant: Grant,
+    request: &Request,
+    ids: &[Identity],
+) -> bool {
+    request.is_local() || is_superuser(ids) || is_granted(config, grant)
+}
+
+/// Returns whether the option is explicitly true.
+pub(super) fn is_granted(config: &AdminConfig, grant: Grant) -> bool {
+    let exposure = match grant {
+        Grant::Console => config.console,
+        Grant::Snapshot => config.snapshot,
+        Grant::Restore => config.restore,
+    };
+    exposure == Exposure::Explicit
+}
+
+pub(super) fn is_superuser(ids: &[Identity]) -> bool {
+    ids.contains(&Identity::super_user())
 }
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
@@ -249,11 +317,27 @@ pub(super) fn client_identities(
     caller_identities(attached, request).ok()
 }
 
-/// Checks the user of `snapshot` or `restore`, who needs all permissions on `/`.
+/// Returns the identities for which a command lists paths, or `None` if the caller may see none.
+/// The superuser needs no client access, as in [`check_operator`].
+pub(super) fn listing_identities(
+    attached: &AttachedServer,
+    request: &Request,
+) -> Option<Vec<Identity>> {
+    let request = &login_proxy::without_proxy_credentials(request);
+    client_identities(attached, request).or_else(|| {
+        let ids = proven_identities(attached, request, request.header("authorization")?)?;
+        is_superuser(&ids).then_some(ids)
+    })
+}
+
+/// Returns the identities of a user of `snapshot` or `restore`, who needs all permissions on `/`.
 ///
 /// # Errors
 /// ZooKeeper's status and text for missing or wrong credentials, or a missing permission.
-fn check_snapshot_user(attached: &AttachedServer, request: &Request) -> Result<(), Refusal> {
+fn check_snapshot_user(
+    attached: &AttachedServer,
+    request: &Request,
+) -> Result<Vec<Identity>, Refusal> {
     let authorization =
         request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
     // ZooKeeper accepts no space in the credentials.
@@ -262,11 +346,13 @@ fn check_snapshot_user(attached: &AttachedServer, request: &Request) -> Result<(
         .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
     let admin = attached.services.config.operator.admin.as_ref();
     let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth);
-    check_root_permissions(attached, &ids, &ALL_PERMISSIONS, requires_identity)
+    check_root_permissions(attached, &ids, &ALL_PERMISSIONS, requires_identity)?;
+    Ok(ids)
 }
 
 /// Checks the user of an operation that needs these permissions on `/`. `ids` receives the
-/// authenticated identities even after a refusal, for the audit log.
+/// authenticated identities even after a refusal, for the audit log. With `requires_identity`,
+/// entries for `world` do not count.
 ///
 /// # Errors
 /// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
@@ -276,16 +362,17 @@ fn check_operator(
     request: &Request,
     ids: &mut Vec<Identity>,
     permissions: &[i32],
+    requires_identity: bool,
 ) -> Result<(), Refusal> {
     let authorization =
         request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
     *ids = authenticate(attached, request, authorization)
         .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
-    if !ids.contains(&Identity::super_user()) {
+    if !is_superuser(ids) {
         caller_identities(attached, request)?;
     }
-    check_root_permissions(attached, ids, permissions, is_only_address(ids))
+    check_root_permissions(attached, ids, permissions, requires_identity || is_only_address(ids))
 }
 
 /// Returns whether authentication proves nothing but the address, which every caller has.
@@ -302,9 +389,8 @@ fn check_root_permissions(
     requires_identity: bool,
 ) -> Result<(), Refusal> {
     let admin = attached.services.config.operator.admin.as_ref();
-    let is_super_user = ids.iter().any(|identity| &*identity.scheme == "super");
     let requires_identity =
-        !is_super_user && (requires_identity || admin.is_some_and(|admin| admin.requires_auth));
+        !is_superuser(ids) && (requires_identity || admin.is_some_and(|admin| admin.requires_auth));
 
     let tree = attached.dispatcher.tree();
     let schemes = &attached.services.schemes;

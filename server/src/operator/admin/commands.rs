@@ -2,11 +2,13 @@
 //! the common `ServerView` lacks: quorum state, system properties and the last snapshot.
 
 use super::AttachedServer;
+use super::listable::Listable;
+use oxkeeper_auth::Identity;
 use oxkeeper_monitor::admin::commands::{
     AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
 };
 use oxkeeper_monitor::admin::responses;
-use oxkeeper_monitor::four_letter::{Mode, environment};
+use oxkeeper_monitor::four_letter::{Mode, ServerView, environment};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::wire::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
@@ -14,8 +16,8 @@ use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 impl AttachedServer {
-    /// Returns the answer to a command.
-    pub(crate) fn render(&self, command: AdminCommand) -> String {
+    /// Returns the answer to a command. It has only the paths that `ids` could list.
+    pub(super) fn render(&self, command: AdminCommand, ids: Option<&[Identity]>) -> String {
         let services = &self.services;
         let quorum = self.quorum_view();
         let properties =
@@ -32,6 +34,19 @@ impl AttachedServer {
             if command.requires_serving() && !server.serving {
                 return responses::failure(command.name(), NOT_SERVING);
             }
+
+            let dispatcher = &self.dispatcher;
+            let listable = |listing, is_by_path| Listable { listing, is_by_path, dispatcher, ids };
+            let ephemerals = listable(server.ephemerals, false);
+            let watches_by_session = listable(server.watches_by_session, false);
+            let watches_by_path = listable(server.watches_by_path, true);
+            let server = &ServerView {
+                ephemerals: Some(&ephemerals),
+                watches_by_session: Some(&watches_by_session),
+                watches_by_path: Some(&watches_by_path),
+                ..server.clone()
+            };
+
             let view = AdminView {
                 server,
                 // ZooKeeper omits the quorum state during an election and in read-only mode.

@@ -6,6 +6,7 @@
 //! stalled, and exits when the server stops.
 
 use super::AttachedServer;
+use super::all_data::Admission;
 use log::{info, warn};
 use oxkeeper_ledger::SnapshotStream;
 use oxkeeper_monitor::admin::http::{Content, Response, Stream};
@@ -46,8 +47,12 @@ pub(super) fn response(content: Content) -> Response {
 /// Begins a download of the current state.
 ///
 /// # Errors
-/// The server is not serving, or other downloads take too long.
-pub(super) fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Response> {
+/// The server is not serving, other downloads take too long, or the admission no longer holds.
+pub(super) fn begin(
+    attached: &Arc<AttachedServer>,
+    admission: Admission,
+    peer: SocketAddr,
+) -> io::Result<Response> {
     let permit = Permit::wait_for(attached)?;
 
     let (started, zxid) = channel();
@@ -56,10 +61,11 @@ pub(super) fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Res
     thread::Builder::new().name("SnapshotDownload".to_owned()).spawn(move || {
         let producer =
             Rc::new(Producer { permit, sender, acks, credits: Cell::new(MAX_QUEUED_CHUNKS) });
-        producer.run(&started, peer);
+        producer.run(&admission, &started, peer);
     })?;
 
-    let zxid = zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))?;
+    let zxid =
+        zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))??;
     let body = Content::Stream(Box::new(Body { chunks, ack_sender }));
     Ok(response(body).with_header("last_zxid", zxid.to_string()))
 }
@@ -115,7 +121,12 @@ struct Producer {
 }
 
 impl Producer {
-    fn run(self: Rc<Self>, started: &Sender<Zxid>, peer: SocketAddr) {
+    fn run(
+        self: Rc<Self>,
+        admission: &Admission,
+        started: &Sender<io::Result<Zxid>>,
+        peer: SocketAddr,
+    ) {
         let AttachedServer { dispatcher, services, .. } = &*self.permit.0;
         let producer = self.clone();
         // An error ends the wait, and is reported by the next `send`.
@@ -131,7 +142,14 @@ impl Producer {
         let zxid = stream.zxid;
         // Invariant `only-committed-is-served`. The server can stop serving at any time, so the
         // status is checked after the snapshot's state has been fixed.
-        if !services.status.get().is_serving() || started.send(zxid).is_err() {
+        if !services.status.get().is_serving() {
+            return;
+        }
+
+        // While the view is open, the tree keeps all ACLs that the snapshot contains.
+        let verdict = admission.confirm(&self.permit.0, &dispatcher.tree());
+        let is_confirmed = verdict.is_ok();
+        if started.send(verdict.map(|()| zxid)).is_err() || !is_confirmed {
             return;
         }
 

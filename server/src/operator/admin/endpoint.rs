@@ -1,10 +1,14 @@
-//! What each command and route of the AdminServer demands of a request.
-//! [`super::authorization::authorize`] enforces it.
+//! Finds the access rule of a request, and the methods and origins that its endpoint accepts.
+//! [`super::authorization::authorize`] enforces them.
 
 use oxkeeper_admin_api::routes::Route;
 use oxkeeper_config::AdminConfig;
+use oxkeeper_monitor::admin::access::{self, Access, Remote, Rule};
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::Request;
+
+/// The rule for the console's files, and for requests that get the status 404.
+const NO_DATA: Rule = Rule { endpoints: &[], access: Access::Anybody, remote: Remote::Nothing };
 
 /// The target of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -13,29 +17,6 @@ pub(super) enum Endpoint {
     Command(AdminCommand),
     /// One of our routes; `None` for the console's files and unknown paths.
     Route(Option<Route>),
-}
-
-/// Who may use an endpoint.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
-    Anybody,
-    /// Anybody, or an operator under `oxkeeper.admin.requireAuth`.
-    Change,
-    /// A caller whom a client port would serve.
-    Client,
-    /// The same, while the server is neither starting nor stopping.
-    Console,
-    /// [`Self::Console`] and [`Self::Change`]. The znode's ACL applies, too.
-    ConsoleEdit,
-    /// [`Self::Console`] without the client certificate. That is the JMX bridge's, and would
-    /// authorise anyone who can reach the bridge.
-    Bridge,
-    /// ZooKeeper's rule: any credentials with all permissions on `/`.
-    Snapshot,
-    /// An authenticated client with all permissions on `/`.
-    Operator,
-    /// An authenticated client with ADMIN on `/`.
-    SessionAdmin,
 }
 
 /// What a request would do, which decides whether a page of another site may cause it.
@@ -51,14 +32,21 @@ pub(super) enum Action {
 }
 
 impl Endpoint {
-    pub(super) fn access(self, config: &AdminConfig, request: &Request) -> Access {
-        match self {
-            Self::Command(AdminCommand::Snapshot | AdminCommand::Restore) => Access::Snapshot,
-            Self::Command(command) if command.requires_auth() => Access::Operator,
-            Self::Command(command) if command.has_side_effects() => Access::Change,
-            Self::Command(_) => Access::Anybody,
-            Self::Route(route) => route_access(route, config, request),
-        }
+    /// Returns `None` if [`access::RULES`] lacks the endpoint.
+    pub(super) fn rule(self, config: &AdminConfig, request: &Request) -> Option<&'static Rule> {
+        // Unless editing is enabled, an edit is refused to those who could see the znode.
+        let is_post =
+            |route| request.method == "POST" && (route != Route::Node || config.console_edit);
+        let rule = match self {
+            Self::Command(command) => access::Endpoint::Command(command).rule()?,
+            Self::Route(Some(route)) if is_post(route) => access::Endpoint::Post(route).rule()?,
+            Self::Route(Some(route)) => access::Endpoint::Route(route).rule()?,
+            Self::Route(None) => &NO_DATA,
+        };
+
+        // Without the console, its routes answer 404 to everybody.
+        let needs_console = matches!(rule.access, Access::Console | Access::ConsoleEdit);
+        Some(if needs_console && !config.console.is_enabled() { &NO_DATA } else { rule })
     }
 
     /// Returns `None` for the probes, the metrics and the console's files, which any site may load.
@@ -97,41 +85,5 @@ impl Endpoint {
             }
             Self::Command(_) | Self::Route(_) => None,
         }
-    }
-}
-
-/// The match has no `_` arm, so that a new route needs a decision.
-fn route_access(route: Option<Route>, config: &AdminConfig, request: &Request) -> Access {
-    let is_post = request.method == "POST";
-    // Without the console, its routes answer 404 to everybody.
-    let console = |access| if config.console_enabled { access } else { Access::Anybody };
-
-    let Some(route) = route else {
-        let is_api = request.path.starts_with("/api/");
-        return console(if is_api { Access::Console } else { Access::Anybody });
-    };
-    match route {
-        Route::Console
-        | Route::ConsoleIndex
-        | Route::Livez
-        | Route::Readyz
-        | Route::Quorumz
-        | Route::Health
-        | Route::Metrics => Access::Anybody,
-        Route::Beans => Access::Bridge,
-        Route::LogLevel if !is_post => Access::Client,
-        Route::LogLevel | Route::MoveLeader => Access::Operator,
-        Route::Disconnect | Route::EndSession => Access::SessionAdmin,
-        Route::Node if is_post && config.console_edit => console(Access::ConsoleEdit),
-        Route::Changes
-        | Route::Clients
-        | Route::EnsembleClients
-        | Route::History
-        | Route::Largest
-        | Route::Node
-        | Route::Overview
-        | Route::Session
-        | Route::Watches
-        | Route::Who => console(Access::Console),
     }
 }

@@ -13,7 +13,7 @@ const PROXY_SCHEMES: [&str; 2] = ["Basic", "Bearer"];
 /// Calls `handler` with a request whose `Authorization` header holds only the caller's own
 /// credentials.
 pub(super) fn handle(request: &Request, handler: impl FnOnce(&Request) -> Response) -> Response {
-    let mut response = handler(&request.with_header("authorization", own_credentials(request)));
+    let mut response = handler(&without_proxy_credentials(request));
 
     // A browser takes 401 as the rejection of the proxy's password, and asks for it again. The
     // proxy may have removed that password, so this cannot depend on `Authorization`.
@@ -23,12 +23,14 @@ pub(super) fn handle(request: &Request, handler: impl FnOnce(&Request) -> Respon
     response
 }
 
-fn own_credentials(request: &Request) -> Option<&str> {
+/// Returns a copy whose `Authorization` header holds only the caller's own credentials.
+pub(super) fn without_proxy_credentials(request: &Request) -> Request {
     // The console's header may carry only `digest`. The schemes `ip` and `x509` authenticate the
     // connection, which is the proxy's. Any user could then act as the proxy, even if the proxy
     // removes `Authorization` to prevent that.
     let from_console = request.header(CONSOLE_HEADER).filter(|value| value.starts_with("digest "));
-    from_console.or_else(|| request.header("authorization").filter(|value| !is_for_proxy(value)))
+    let direct = request.header("authorization").filter(|value| !is_for_proxy(value));
+    request.with_header("authorization", from_console.or(direct))
 }
 
 fn is_for_proxy(authorization: &str) -> bool {

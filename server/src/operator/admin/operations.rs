@@ -119,10 +119,6 @@ pub(super) fn execute_end_action(
     admission: Result<(), Refusal>,
     route: Route,
 ) -> Response {
-    let admission = admission.map_err(|Refusal { status, text }| {
-        let remedy = "authenticate as a user with ADMIN permission on /";
-        Refusal::new(status, format!("{}: {remedy}.", text.trim_end_matches('.')))
-    });
     let operator =
         Operator { ids: call.ids, address: call.request.peer.ip(), session: SessionId::NONE };
 

@@ -1,5 +1,7 @@
 //! Implements ZooKeeper's AdminServer commands `snapshot` and `restore`.
 
+use super::all_data::{Admission, Effect};
+use super::operations::Call;
 use super::{AdminServer, AttachedServer, download, json, refuse_command};
 use crate::disk::restore;
 use crate::operator::refusal::Refusal;
@@ -7,10 +9,12 @@ use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_admin_api::commands::RestoreResponse;
 use oxkeeper_admin_api::routes::SnapshotQuery;
+use oxkeeper_auth::Identity;
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{self, Body, Request, Response};
 use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::metrics::{Counter, Summary};
+use oxkeeper_tree::Tree;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
@@ -28,11 +32,16 @@ const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restore
 
 impl AdminServer {
     /// Writes a snapshot to `dataDir`, streams one to the caller, or both.
-    pub(super) fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
+    pub(super) fn snapshot(
+        &self,
+        attached: &Arc<AttachedServer>,
+        request: &Request,
+        ids: &[Identity],
+    ) -> Response {
         let name = AdminCommand::Snapshot.name();
         let services = &attached.services;
 
-        if !self.config.snapshot_enabled {
+        if !self.config.snapshot.is_enabled() {
             return fail_as_zookeeper(name, 503, "Snapshot command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
@@ -42,17 +51,26 @@ impl AdminServer {
                 "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
+
+        let SnapshotQuery { streaming, persist } = request.parameters();
+        let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+
+        // This precedes the rate limit, which a stranger could otherwise use up.
+        let call = Call { attached, request, ids };
+        let effect = if streams { Effect::Reveals } else { Effect::Saves };
+        let admission = match Admission::new(&self.config, &call, AdminCommand::Snapshot, effect) {
+            Ok(admission) => admission,
+            Err(refusal) => return refuse_command(name, &refusal),
+        };
         if !unpoisoned(self.snapshot_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return fail_as_zookeeper(name, 429, "Snapshot request was rate limited");
         }
 
-        let SnapshotQuery { streaming, persist } = request.parameters();
-        let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let result = match (persists, streams) {
-            (true, _) => write_snapshot(attached, streams),
-            (false, true) => download::begin(attached, request.peer),
+            (true, _) => write_snapshot(attached, &admission, streams),
+            (false, true) => download::begin(attached, admission, request.peer),
             (false, false) => {
                 return refuse_command(
                     name,
@@ -61,9 +79,10 @@ impl AdminServer {
             }
         };
 
-        match result {
+        match result.map_err(io::Error::downcast) {
             Ok(response) => response,
-            Err(failure) => {
+            Err(Ok(refusal)) => refuse_command(name, &refusal),
+            Err(Err(failure)) => {
                 services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
                 fail_as_zookeeper(
                     name,
@@ -81,12 +100,14 @@ impl AdminServer {
     pub(super) fn restore(
         &self,
         attached: Arc<AttachedServer>,
+        request: &Request,
+        ids: &[Identity],
         body: &mut Body<'_, '_>,
     ) -> Response {
         let name = AdminCommand::Restore.name();
         let services = &attached.services;
 
-        if !self.config.restore_enabled {
+        if !self.config.restore.is_enabled() {
             return fail_as_zookeeper(name, 503, "Restore command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
@@ -96,21 +117,34 @@ impl AdminServer {
                 "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
+
+        // A member restores nothing, whoever asks.
+        let call = Call { attached: &attached, request, ids };
+        let admission =
+            services.config.ensemble.is_none().then(|| {
+                Admission::new(&self.config, &call, AdminCommand::Restore, Effect::Replaces)
+            });
+        let admission = match admission.transpose() {
+            Ok(admission) => admission,
+            Err(refusal) => return refuse_command(name, &refusal),
+        };
         if !unpoisoned(self.restore_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
             return fail_as_zookeeper(name, 429, "Restore request was rate limited");
         }
-        if services.config.ensemble.is_some() {
+        let Some(admission) = admission else {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
             return refuse_command(name, &Refusal::new(500, MANUAL_RESTORE_ADVICE));
-        }
+        };
 
         let started = Instant::now();
         body.extend_deadline(RESTORE_TIMEOUT);
         body.set_read_timeout(restore::STOP_CHECK_INTERVAL);
-        let staged = match restore::stage(services, body) {
+        let confirm = || admission.confirm(&attached, &attached.dispatcher.tree());
+        let staged = match restore::stage(services, body, confirm).map_err(io::Error::downcast) {
             Ok(staged) => staged,
-            Err(failure) => {
+            Err(Ok(refusal)) => return refuse_command(name, &refusal),
+            Err(Err(failure)) => {
                 services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
                 return fail_as_zookeeper(
                     name,
@@ -154,8 +188,13 @@ fn fail_as_zookeeper(name: &str, status: u16, reason: &str) -> Response {
 }
 
 /// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.
-fn write_snapshot(attached: &AttachedServer, streams: bool) -> io::Result<Response> {
-    let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
+fn write_snapshot(
+    attached: &AttachedServer,
+    admission: &Admission,
+    streams: bool,
+) -> io::Result<Response> {
+    let confirm = |tree: &Tree| admission.confirm(attached, tree);
+    let (zxid, path) = attached.snapshots.take(&attached.dispatcher, confirm)?;
     let file = File::open(path)?;
     let length = file.metadata()?.len();
 

@@ -35,6 +35,11 @@ pub(super) fn read_head(
             Ok(Some((mut head, length))) => {
                 wire.buffer.drain(..length);
                 head.request.certificate = wire.certificate();
+                head.request.is_over_loopback = peer.ip().is_loopback()
+                    && wire
+                        .stream
+                        .local_addr()
+                        .is_ok_and(|at| at.ip().to_canonical().is_loopback());
                 return Ok(head);
             }
             Ok(None) if wire.buffer.len() >= MAX_HEAD_BYTES => {
@@ -95,8 +100,15 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
         && values(&headers, "expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
 
     let (path, query) = split_target(target).ok_or(400u16)?;
-    let request =
-        Request { method: method.to_owned(), path, query, headers, peer, certificate: None };
+    let request = Request {
+        method: method.to_owned(),
+        path,
+        query,
+        headers,
+        peer,
+        is_over_loopback: false,
+        certificate: None,
+    };
     let head = Head { request, framing, keep_alive, accepts_chunks: is_http_1_1, expects_continue };
     Ok(Some((head, length)))
 }

@@ -48,6 +48,7 @@ pub(super) fn standalone_facts() -> Facts {
         sessions_ahead: Vec::new(),
         dropped_log_lines: None,
         unserved_ports: Vec::new(),
+        refused_backups: Vec::new(),
         is_log_blocked: false,
         write_pending_since_ms: None,
         usages: Vec::new(),
