@@ -188,6 +188,9 @@ impl<'a> Client<'a> {
         for note in &state.notes {
             eprintln!("{note}");
         }
+        if state.may_lack_changes {
+            eprintln!("{}", oxkeeper_datadir::restore::NEEDS_OVERRIDE);
+        }
         say!(
             "Saved {}: zxid {}, {} nodes, from {server}",
             self.directory.join(saved.entry.name()).display(),

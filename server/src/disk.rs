@@ -13,6 +13,7 @@ pub(crate) mod recovery;
 mod rejoin;
 mod repair;
 pub(crate) mod restore;
+mod restored_sessions;
 pub(crate) mod session_log;
 pub(crate) mod snapshots;
 pub(crate) mod streaming;

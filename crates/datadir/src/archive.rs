@@ -81,7 +81,7 @@ impl Archive {
             )));
         }
 
-        crate::backup::check_is_no_server_directory(directory)?;
+        crate::backup::check_target(directory, &directory.join(names::LOCK))?;
 
         let to_failure = |error| Failure::of_file(directory, &error);
         disk.create_directories(directory).map_err(to_failure)?;

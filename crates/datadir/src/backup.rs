@@ -20,6 +20,9 @@ mod restorable;
 mod snapshots;
 mod source;
 mod tail;
+mod target;
+
+pub(crate) use target::check_target;
 
 use crate::access::{CopyDisk, Owner, Readers};
 use crate::purge::{Purged, purge};
@@ -61,6 +64,8 @@ pub struct Backup {
     reported: BTreeSet<String>,
     /// Whether the operator was warned of the source's latest loss of logs.
     has_warned_of_loss: bool,
+    /// Whether the last pass has failed because the server was replacing a log by its copy.
+    has_met_repair: bool,
     lock: oxkeeper_store::disk::Lock,
 }
 
@@ -95,7 +100,7 @@ impl Backup {
         if is_target(source.snapshots()) || is_target(source.logs()) {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
-        check_is_no_server_directory(&backup)?;
+        check_target(&backup, &target.join(names::LOCK))?;
 
         let create_error = |error: io::Error| Failure::of_file(&target, &error);
         let copies = CopyDisk { readers: readers_of(&source)?, owner: Owner::Caller };
@@ -136,6 +141,7 @@ impl Backup {
             corrupt_logs: BTreeMap::new(),
             reported: BTreeSet::new(),
             has_warned_of_loss: false,
+            has_met_repair: false,
             lock,
         })
     }
@@ -159,6 +165,7 @@ impl Backup {
         retain: Option<usize>,
         progress: OnProgress<'_>,
     ) -> Result<Pass, Failure> {
+        self.has_met_repair = false;
         let mut pass = Pass::default();
         pass.notes.extend(self.lock.warning.take());
         self.load_logs(&mut pass)?;
@@ -203,18 +210,40 @@ impl Backup {
         Ok(purged)
     }
 
-    /// Returns whether the source's snapshot directory or the last copied log is gone. A running
-    /// server repairs that, so a failure of [`Backup::pass`] may be temporary.
+    /// Returns whether the source has an unfinished repair of a log, or has lost its snapshot
+    /// directory or the last copied log. The server resolves these, so a failure of
+    /// [`Backup::pass`] may be temporary.
     #[must_use]
-    pub fn is_source_missing_files(&self) -> bool {
+    pub fn awaits_repair(&self) -> bool {
         let is_gone = |log: &Zxid| !self.source.logs().join(names::log_name(*log)).exists();
-        !self.source.snapshots().exists() || self.logs.keys().next_back().is_some_and(is_gone)
+        self.has_met_repair
+            || !self.source.snapshots().exists()
+            || self.logs.keys().next_back().is_some_and(is_gone)
+    }
+
+    /// Checks that the source has a transaction log, for a caller that does not know whether the
+    /// server has a `dataLogDir`.
+    ///
+    /// # Errors
+    /// The source has only snapshots, or cannot be read.
+    pub fn check_source_has_log(&self) -> Result<(), Failure> {
+        if snapshots_without_logs(&self.disk, &self.source)? == 0 {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "{} has no transaction log. Use --config, or pass the server's dataLogDir with \
+             --log-dir, even if that is the same directory",
+            self.source.logs().display()
+        )))
     }
 
     /// Checks that the logs are still in the configured directory. A new server has no logs to
     /// check, and a disk can go away or a configuration change while the backup runs.
     fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
-        check_log_directory(&self.disk, &self.source)?;
+        if let Some(repair) = check_log_directory(&self.disk, &self.source)? {
+            self.has_met_repair = true;
+            return Err(repair);
+        }
 
         // ZooKeeper keeps no record of its dataLogDir, so several snapshots without any log are the
         // only sign that the logs are elsewhere. Two are not enough here: a new member that has
@@ -304,25 +333,9 @@ impl Backup {
     }
 }
 
-/// Fails if a backup's target is a server's `dataDir` or its `version-2`. A stopped server holds no
-/// lock, but no backup has its id or its epoch files.
-pub(crate) fn check_is_no_server_directory(target: &Path) -> Result<(), Failure> {
-    for directory in [target.to_owned(), target.join(names::VERSION_DIRECTORY)] {
-        for name in [names::MY_ID, names::CURRENT_EPOCH, names::EPOCH_RECORD] {
-            if directory.join(name).exists() {
-                return Err(Failure::unexpected(format!(
-                    "{} is a server's directory: it has the file {name}. Check that --to names \
-                     the backup; to restore one, use `oxkeeper restore`",
-                    target.display()
-                )));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Refuses a source that is no data directory, or has its logs elsewhere.
 fn check_is_data_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
+    // Each pass reports an unfinished repair, so that a continuous backup can wait for it.
     check_log_directory(disk, source)?;
 
     for directory in [source.snapshots(), source.logs()] {

@@ -36,6 +36,9 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use time::Timeline;
 
+/// The note for a backup whose state [may lack changes](Restored::may_lack_changes).
+pub const NEEDS_OVERRIDE: &str = "Restoring this state needs --ignore-digests";
+
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
@@ -65,6 +68,8 @@ pub struct Restored {
     pub mismatch: Option<Zxid>,
     /// Whether the last digest differs, and a JVM's charset may be the cause.
     pub is_unverified: bool,
+    /// Whether that difference may instead come from missing changes.
+    pub may_lack_changes: bool,
     /// Messages for the operator.
     pub notes: Vec<String>,
     /// Valid records that the replay could not reach; see [`Restored::check_complete`].
@@ -87,6 +92,22 @@ impl Restored {
     /// Transactions that belong to the state follow a corrupt record.
     pub fn check_complete(&self) -> Result<(), Failure> {
         self.skipped.as_ref().map_or(Ok(()), |skipped| Err(Failure::unexpected(&skipped.message)))
+    }
+
+    /// Checks that no digest suggests a loss which a JVM's charset could hide.
+    ///
+    /// # Errors
+    /// [`Self::may_lack_changes`] is set.
+    pub fn check_unverified_digests(&self) -> Result<(), Failure> {
+        if !self.may_lack_changes {
+            return Ok(());
+        }
+        Err(Failure::unexpected(format!(
+            "Digest mismatch at zxid {}: changes may be missing. Restore from another backup or \
+             to an earlier zxid. If a ZooKeeper server used a charset other than UTF-8, or you \
+             accept the loss, add --ignore-digests",
+            self.zxid
+        )))
     }
 
     /// Removes all sessions and their ephemeral znodes. A client whose session survived a restore
@@ -331,6 +352,7 @@ fn restore_from(
         digests_matched: 0,
         mismatch: None,
         is_unverified,
+        may_lack_changes: false,
         notes: Vec::new(),
         skipped: None,
         readers: Readers::of_directories(from).unwrap_or(Readers::Owner),
@@ -377,6 +399,11 @@ fn restore_from(
         return restore_from(disk, from, (file, &[]), logs, wanted, ignore_digests, progress);
     }
 
+    // Only an election can hide a gap from the replay. But a gap before the snapshot would show in
+    // the same way, unless a digest has matched since, or the snapshot's own digest differs too.
+    let is_charset_likely = restored.digests_matched > 0 || is_unverified;
+    restored.may_lack_changes = restored.is_unverified
+        && (restored.tree.unverified_epoch_start().is_some() || !is_charset_likely);
     report_digests(&mut restored, mismatch, ignore_digests)?;
 
     let zxid = restored.zxid;

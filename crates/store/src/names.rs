@@ -138,7 +138,7 @@ pub fn is_standard_log_name(name: &str) -> bool {
 }
 
 /// Returns the name of the log that a file is the complete copy of.
-pub(crate) fn copied_log(name: &str) -> Option<&str> {
+pub fn copied_log(name: &str) -> Option<&str> {
     name.strip_prefix(LOG_COPY_PREFIX).filter(|log| is_standard_log_name(log))
 }
 

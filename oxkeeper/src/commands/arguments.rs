@@ -406,9 +406,9 @@ pub(super) fn backup(command: Command) -> Command {
              point since its oldest snapshot. If the server is restored, the previous history \
              moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one snapshot is \
              downloaded, verified and saved as snapshot-TIME-ZXID.snap. From another machine, \
-             or if ACLs protect znodes, authenticate as the superuser. A failed download leaves older backups unchanged. If the zxid has \
-             fallen, the snapshot is saved, --retain no longer applies to the earlier ones, and \
-             the exit code is 3.\n\n\
+             or if ACLs protect znodes, authenticate as the superuser. A failed download leaves \
+             older backups unchanged. If the zxid has fallen, the snapshot is saved, --retain no \
+             longer applies to the earlier ones, and the exit code is 3.\n\n\
              --retain deletes old files only after a new snapshot has been copied. If it cannot \
              delete one, the exit code is 1.\n\n--once verifies the newest snapshot and the logs \
              after it, and may need memory for the whole tree. Only `restore --check` verifies \
@@ -470,7 +470,14 @@ pub(super) fn restore(command: Command) -> Command {
             switch("if-empty", "Do nothing, and exit with 0, if the target already contains data")
                 .conflicts_with_all(["move-aside", "check"]),
         )
-        .arg(switch("expire-sessions", "Remove all sessions and their ephemeral znodes"))
+        .arg(switch("expire-sessions", "Remove all sessions and their ephemeral znodes (default)"))
+        .arg(
+            switch(
+                "keep-sessions",
+                "Keep the sessions. Their clients do not notice that locks and data have changed",
+            )
+            .conflicts_with("expire-sessions"),
+        )
         .arg(
             option(
                 "bump-epoch",

@@ -15,8 +15,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long a continuous backup waits for the server to repair its data directory after files were
-/// removed from it.
+/// How long a continuous backup waits for the server to repair its files.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -32,6 +31,12 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
         Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
     let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
 
+    // A continuous backup may begin before the server's first write.
+    let knows_log_directory = matches.contains_id("config") || matches.contains_id("log-dir");
+    if is_once && !knows_log_directory {
+        backup_directory.check_source_has_log()?;
+    }
+
     let mut failing_since = None;
     loop {
         let progress = Progress::bytes("Backing up");
@@ -39,7 +44,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
         drop(progress);
 
         let pass = match pass {
-            Err(failure) if !is_once && backup_directory.is_source_missing_files() => {
+            Err(failure) if !is_once && backup_directory.awaits_repair() => {
                 let since = failing_since.get_or_insert_with(|| {
                     eprintln!("Waiting for the server to repair its files: {}", failure.message);
                     Instant::now()
@@ -123,11 +128,11 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
     for note in &restored.notes {
         eprintln!("{note}");
     }
-    if let Err(failure) = restored.check_complete() {
-        if matches.get_flag("check") {
-            return Err(failure);
-        }
-        eprintln!("{failure}");
+    restored.check_complete().map_err(|failure| {
+        Failure::unexpected(format!("{failure}. To accept the loss, pass that zxid with --to-zxid"))
+    })?;
+    if !ignores_digests {
+        restored.check_unverified_digests()?;
     }
 
     let at =
@@ -168,7 +173,9 @@ fn write_restored(
     restored: &mut restore::Restored,
     target: &Directories,
 ) -> Result<(), Failure> {
-    if matches.get_flag("expire-sessions") {
+    let session_count = restored.tree.session_count();
+    let expires_sessions = !matches.get_flag("keep-sessions");
+    if expires_sessions {
         restored.expire_sessions();
     }
     if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
@@ -188,6 +195,9 @@ fn write_restored(
 
     for note in &restored.notes {
         eprintln!("{note}");
+    }
+    if expires_sessions && session_count > 0 {
+        say!("Expired {session_count} sessions, and removed their ephemeral znodes");
     }
     say!("Restored and verified: {}", written.display());
     Ok(())

@@ -18,18 +18,18 @@ use oxkeeper_testkit::launcher::Server;
 use oxkeeper_testkit::ports::free_port;
 use tempfile::TempDir;
 
-struct Sandbox(TempDir);
+pub(crate) struct Sandbox(TempDir);
 
 impl Sandbox {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new(crate::binary());
         command.args(line.split_whitespace()).current_dir(&self.0);
         command
@@ -37,14 +37,14 @@ impl Sandbox {
 
     /// Runs `oxkeeper`, and checks its exit code and a part of its output.
     #[track_caller]
-    fn expect(&self, line: &str, code: i32, part: &str) {
+    pub(crate) fn expect(&self, line: &str, code: i32, part: &str) {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.code() == Some(code) && text.contains(part), "{line}: {text}");
     }
 
     /// Starts a server on a dataDir. Returns it with a session and its AdminServer's address.
-    fn start(&self, data: &str, options: &str) -> (Server, ZooKeeper, String) {
+    pub(crate) fn start(&self, data: &str, options: &str) -> (Server, ZooKeeper, String) {
         let admin = free_port().unwrap();
         let text = format!(
             "dataDir={data}\nclientPortAddress=127.0.0.1\npreAllocSize=64\n\
@@ -61,7 +61,7 @@ impl Sandbox {
     }
 
     /// Saves a snapshot with a persistent and an ephemeral znode in `backup`, and returns it.
-    fn save(&self, options: &str) -> Vec<u8> {
+    pub(crate) fn save(&self, options: &str) -> Vec<u8> {
         let (_server, client, admin) = self.start("source", options);
         for (path, mode) in [("/kept", CreateMode::PERSISTENT), ("/lock", CreateMode::EPHEMERAL)] {
             client.create(path, None, &Acl::open(), mode, -1).unwrap();
@@ -70,7 +70,7 @@ impl Sandbox {
         fs::read(self.path("backup").join(&self.saved()[0])).unwrap()
     }
 
-    fn saved(&self) -> Vec<String> {
+    pub(crate) fn saved(&self) -> Vec<String> {
         archive::list(&self.path("backup")).unwrap().iter().map(archive::Entry::name).collect()
     }
 }

@@ -53,9 +53,13 @@ fn data_is_served(files: &Path) {
 }
 
 fn backup_is_restored(files: &Path) {
-    run(oxkeeper(files).args(["restore", "--from", "backup", "--to", "restored/data"]));
+    let restore = ["restore", "--from", "backup", "--to", "restored/data", "--keep-sessions"];
+    run(oxkeeper(files).args(restore));
     let server = start(&files.join("restored"));
     assert_answers(server.address, files);
+
+    // The backup remains a valid target.
+    run(oxkeeper(files).args(["backup", "--from", "data", "--to", "backup", "--once"]));
 }
 
 fn export_is_imported(files: &Path) {

@@ -137,6 +137,8 @@ restore:
   existingClaim: ""
   # Added to the snapshot's epoch, so that clients that have seen later zxids can connect.
   bumpEpoch: 1000
+  # Passes --ignore-digests, which restores a snapshot that may lack changes.
+  ignoreDigests: false
 
 # Settings for the backup and hook pods. They inherit security, DNS and node selection fields from `pod`.
 jobs:

@@ -5,6 +5,7 @@
 //! ZooKeeper swaps the database under live connections and keeps logs that no longer match it.
 //! Restarting disconnects clients briefly, but guarantees that the files match the served data.
 
+use super::restored_sessions::{self, RestoredSessions};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
 use crate::system::locks::unpoisoned;
@@ -35,6 +36,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct StagedSnapshot {
     path: PathBuf,
     compression: Compression,
+    /// The uncompressed size of the part that holds the tree.
+    body_bytes: u64,
+    sessions: RestoredSessions,
     /// The last transaction that it contains.
     pub zxid: Zxid,
 }
@@ -122,10 +126,11 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
 
     let compression = compression_of(&RealDisk::shared(), &path)?;
-    let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?;
+    let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?.take(u64::MAX);
     let tree = oxkeeper_tree::snapshot::load_without_data(&mut reader, config.tree_options())
         .map_err(|error| invalid(error.to_string()))?;
-    let end = reader.finish()?;
+    let body_bytes = u64::MAX - reader.limit();
+    let end = reader.into_inner().finish()?;
     let zxid = end
         .last_zxid
         .ok_or_else(|| invalid("the snapshot does not record its last zxid".to_owned()))?;
@@ -161,7 +166,13 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
         tree.node_count(),
         tree.session_count()
     );
-    Ok(StagedSnapshot { path, compression, zxid })
+    Ok(StagedSnapshot {
+        path,
+        compression,
+        body_bytes,
+        sessions: RestoredSessions::of(&tree),
+        zxid,
+    })
 }
 
 /// Makes a staged snapshot the only history. All threads that write files must have exited.
@@ -171,11 +182,12 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
 /// therefore installed under the last zxid of the old history.
 ///
 /// # Errors
-/// A file cannot be renamed, fsynced or moved aside.
+/// A file cannot be written, renamed, fsynced or moved aside.
 pub(crate) fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
     let name = names::snapshot_name(zxid, staged.compression);
+    expire_changed_sessions(dispatcher, staged)?;
     fs::rename(&staged.path, directory.join(format!("{}{name}", names::STAGED_PREFIX)))?;
     File::open(&directory)?.sync_all()?;
 
@@ -186,4 +198,20 @@ pub(crate) fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::R
         staged.zxid
     );
     Ok(())
+}
+
+/// Removes from the staged file the sessions whose ephemerals it would change. Doing so before the
+/// installation leaves no moment at which a crash would preserve them.
+fn expire_changed_sessions(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
+    let changed = staged.sessions.changed_from(&dispatcher.tree());
+    if changed.is_empty() {
+        return Ok(());
+    }
+
+    let copy = staged.path.with_extension("expired");
+    let file = File::create(&copy)?;
+    let StagedSnapshot { path, body_bytes, compression, .. } = staged;
+    restored_sessions::copy_without(&changed, path, *body_bytes, &file, *compression)?;
+    info!("Expiring {} sessions whose ephemeral znodes the restore may change", changed.len());
+    fs::rename(copy, path)
 }

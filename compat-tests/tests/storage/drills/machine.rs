@@ -218,8 +218,8 @@ impl Machine {
         if options.bump_epoch {
             arguments.extend(["--bump-epoch", "1000"]);
         }
-        if options.expire_sessions {
-            arguments.push("--expire-sessions");
+        if !options.expire_sessions {
+            arguments.push("--keep-sessions");
         }
         let outcome = self.run(&arguments);
         assert_eq!(outcome.code, Some(0), "restore of server {}: {outcome:?}", self.id);

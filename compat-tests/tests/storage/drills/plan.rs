@@ -10,7 +10,7 @@
 //! | directories | `mv`, `chown` and back, rename `version-2`, delete and recreate |
 //! | files | delete a log, a snapshot, a metadata file, all files or `version-2`; purge |
 //! | copies | `cp -r`, `cp -al`, `backup --once`, `backup --server` |
-//! | restores | one server, all, or one with the others wiped; on old or new machines; `--bump-epoch`, `--expire-sessions` |
+//! | restores | one server, all, or one with the others wiped; on old or new machines; `--bump-epoch`, `--keep-sessions` |
 //! | processes | stop, kill, start, restart, reload |
 //!
 //! Each round ends with the runbooks' steps and a check of every server's data. Finally all servers

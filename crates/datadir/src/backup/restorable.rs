@@ -79,7 +79,9 @@ impl Backup {
         // The notes say why a newer snapshot was skipped, or what could not be verified.
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
         let is_fallback = snapshots.last().is_some_and(|(_, name)| *name != restored.snapshot);
-        Ok(if is_fallback || restored.is_unverified { restored.notes } else { Vec::new() })
+        let mut notes = if is_fallback || restored.is_unverified { restored.notes } else { vec![] };
+        notes.extend(restored.may_lack_changes.then(|| restore::NEEDS_OVERRIDE.to_owned()));
+        Ok(notes)
     }
 
     /// Checks that corruption has kept no transaction after the snapshot `base` out of the backup.

@@ -9,8 +9,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
-/// Refuses a source whose dataDir records another log directory than the configured one.
-pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
+/// Refuses a source whose dataDir records another log directory than the configured one. If the
+/// unfinished repair of a log prevents the check, returns the failure that describes it.
+pub(super) fn check_log_directory(
+    disk: &DiskRef,
+    source: &Directories,
+) -> Result<Option<Failure>, Failure> {
     let log_directory = LogDirectory::new(disk, source);
     let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
     if let Some(record) = log_directory.unconfigured_log_directory().map_err(read_error)? {
@@ -22,8 +26,14 @@ pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Resul
         )));
     }
 
-    match log_directory.check().map_err(read_error)? {
-        None => Ok(()),
+    let mismatch = match log_directory.check() {
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+            return Ok(Some(read_error(error)));
+        }
+        checked => checked.map_err(read_error)?,
+    };
+    match mismatch {
+        None => Ok(None),
         Some(old @ Mismatch::Old { .. }) => {
             Err(Failure::unexpected(old.to_startup_error().to_string()))
         }
@@ -43,7 +53,11 @@ pub(super) fn snapshots_without_logs(
     let list = |directory: PathBuf| {
         disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))
     };
-    let is_log = |name: &str| names::log_zxid(name).is_some() || Gap::parse(name).is_some();
+    let is_log = |name: &str| {
+        names::log_zxid(name).is_some()
+            || names::copied_log(name).is_some()
+            || Gap::parse(name).is_some()
+    };
     if list(source.logs())?.iter().any(|entry| is_log(&entry.name)) {
         return Ok(0);
     }

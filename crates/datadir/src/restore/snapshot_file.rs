@@ -109,6 +109,7 @@ impl SnapshotFile {
             transactions: 0,
             digests_matched: 0,
             is_unverified,
+            may_lack_changes: is_unverified,
             notes,
             mismatch: None,
             skipped: None,

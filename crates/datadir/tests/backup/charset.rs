@@ -33,6 +33,36 @@ fn digests_in_another_charset_are_reported_as_not_verified() {
 }
 
 #[test]
+fn unverified_digests_need_an_override_only_if_they_may_show_a_loss() {
+    let data = tempfile::tempdir().unwrap();
+    let may_lack_changes = |from: &Path| {
+        let restored = build(from, Point::End).unwrap();
+        assert!(restored.is_unverified);
+        restored.check_unverified_digests().is_err()
+    };
+
+    // The digests differ from the first non-ASCII path on, and so does that of a snapshot.
+    let mut server = Server::start(&Directories::single(data.path()), 0);
+    server.create(2);
+    server.path_prefix = "/Zürich";
+    server.digest_error = 1;
+    server.create(3);
+    assert!(!may_lack_changes(data.path()));
+    server.snapshot();
+    server.create(1);
+    assert!(!may_lack_changes(data.path()));
+
+    // Without logs, the snapshot may be fuzzy.
+    assert!(may_lack_changes(&data.path().join("version-2/snapshot.5")));
+
+    // The end of the previous epoch may be missing.
+    server.log.roll().unwrap();
+    server.tree.set_last_zxid(Zxid::new(1, 0));
+    server.create(1);
+    assert!(may_lack_changes(data.path()));
+}
+
+#[test]
 fn a_mismatch_after_a_match_fails_and_the_zxid_before_it_is_restorable() {
     let data = tempfile::tempdir().unwrap();
     let mut server = start(data.path());

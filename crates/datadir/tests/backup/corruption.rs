@@ -324,6 +324,7 @@ fn run_seed(seed: u64, original: &Fixture, states: &[(Zxid, u64)]) -> bool {
     let copied_steps = random.choice([10, 30, 55]).unwrap();
     copy_files(&original.data.data, &data);
     copy_files(&original.backup.join(copied_steps.to_string()), &backup);
+    fs::write(backup.join("version-2/oxkeeper.lock"), "").unwrap();
 
     let mut running = Backup::open(Directories::single(&data), &backup).unwrap();
     if random.u8(..3) == 0 {

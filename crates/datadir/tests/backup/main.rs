@@ -611,7 +611,7 @@ fn logs_that_a_running_server_loses_stay_in_the_backup() {
         let mut running = Backup::open(data.clone(), &backup).unwrap();
         running.pass(None).unwrap();
         let mut assert_reaches = |zxid| {
-            assert!(running.pass(None).is_ok() || running.is_source_missing_files(), "{case}");
+            assert!(running.pass(None).is_ok() || running.awaits_repair(), "{case}");
             assert_eq!(build(&backup, Point::End).unwrap().zxid, Zxid(zxid), "{case}");
         };
 

@@ -357,15 +357,17 @@ impl LogDirectory {
         }
     }
 
-    /// Fails if there is a copy of a log, which no tool reads. The log may be gone or corrupt.
+    /// Fails if there is a copy of a log, which no tool reads. The log may be gone or corrupt. The
+    /// error has the kind `ResourceBusy`, since a starting server is about to install the copy.
     fn check_no_log_copy(&self) -> io::Result<()> {
         let entries = self.list(&self.directories.logs())?;
         let Some(log) = entries.iter().find_map(|entry| names::copied_log(&entry.name)) else {
             return Ok(());
         };
-        Err(io::Error::other(format!(
-            "the repair of {log} is unfinished: start the server once on this directory"
-        )))
+        Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            format!("the repair of {log} is unfinished: start the server once on this directory"),
+        ))
     }
 
     /// Detects a caller that has not specified the server's `dataLogDir`. Returns the record if it

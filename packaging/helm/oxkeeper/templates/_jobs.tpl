@@ -94,6 +94,9 @@ args:
   {{- end }}
   - --if-empty
   - --expire-sessions
+  {{- if .Values.restore.ignoreDigests }}
+  - --ignore-digests
+  {{- end }}
   - --bump-epoch={{ .Values.restore.bumpEpoch | default 1000 | int }}
 resources: {{ toJson .Values.resources }}
 volumeMounts:
