@@ -74,13 +74,10 @@ fn enable_the_admin_server(deployment: &Deployment) {
         deployment.follow(member, &format!("curl -sS http://$HOSTNAME:9393/{arguments}"))
     };
     assert!(curl("metrics").contains("znode_count"));
-    for command in ["snapshot", "restore -d data"] {
-        // Only an authorised user learns that the command is disabled.
-        for (user, status) in [("any:one", "HTTP/1.1 403"), ("super:secret", "HTTP/1.1 503")] {
-            let response =
-                curl(&format!("commands/{command} -i -H 'Authorization: digest {user}'"));
-            assert!(response.starts_with(status), "{command} as {user}: {response}");
-        }
+    for (user, status) in [("any:one", "HTTP/1.1 403"), ("super:secret", "HTTP/1.1 200")] {
+        let headers = format!("-H 'X-Forwarded-For: 192.0.2.2' -H 'Authorization: digest {user}'");
+        let response = curl(&format!("commands/snapshot?streaming=false -i {headers}"));
+        assert!(response.starts_with(status), "{user}: {response}");
     }
 }
 

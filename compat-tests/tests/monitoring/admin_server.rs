@@ -531,6 +531,7 @@ fn slow_clients_block_nobody_and_invalid_requests_are_rejected() {
 fn responses_have_security_headers_and_hide_secrets() {
     let options = Options::test_defaults()
         .line("metricsProvider.ssl.keyStore.password", "hunter2")
+        .line("oxkeeper.console.enabled", "true")
         .line("IPAuthenticationProvider.usexforwardedfor", "true");
     let (server, port) = start(Subject::Oxkeeper, options);
     for target in ["/", "/commands", "/commands/ruok", "/livez", "/nothing", "/api/node?path=/"] {

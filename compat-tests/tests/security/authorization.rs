@@ -194,7 +194,7 @@ fn console_enforces_the_same_auth_as_the_client_port() {
         (enforced("digest"), 401, 200),
         (enforced("x509").line("authProvider.x509", x509), 403, 403),
     ] {
-        let mut server = Server::start(Subject::Oxkeeper, &options);
+        let _server = Server::start(Subject::Oxkeeper, &options);
         for route in [
             "node?path=/",
             "overview",
@@ -227,7 +227,8 @@ fn console_enforces_the_same_auth_as_the_client_port() {
             )),
             [200; 3]
         );
-        let snapshot = status(port, "GET", "/commands/snapshot", &[ALICE]);
+        let snapshot =
+            status(port, "GET", "/commands/snapshot", &[("Authorization", "digest a:b")]);
         assert_eq!(snapshot, alice_status);
     }
 }
@@ -649,8 +650,10 @@ fn endsession_and_disconnect_are_opt_in_need_admin_and_are_audited() {
 #[test]
 fn cross_site_requests_are_rejected() {
     let (options, port) = with_admin();
-    let _server =
-        Server::start(Subject::Oxkeeper, &options.line("oxkeeper.admin.hostNames", "proxy.test"));
+    let options = options
+        .line("oxkeeper.console.enabled", "true")
+        .line("oxkeeper.admin.hostNames", "proxy.test");
+    let _server = Server::start(Subject::Oxkeeper, &options);
     let browser = ("User-Agent", "Mozilla/5.0");
     for (fields, expected) in [
         (&[][..], 200),
