@@ -1,5 +1,5 @@
-//! TLS through the system's OpenSSL. The server's certificate is verified either as in Apache's C
-//! client or as in the Java client; see `Verification`.
+//! TLS through the system's OpenSSL. `Verification` lists the ways to verify the server's
+//! certificate.
 //!
 //! OpenSSL reads and writes only memory buffers (BIOs), and this library moves the bytes to and
 //! from the socket. If OpenSSL wrote to the socket itself, it could raise SIGPIPE in the
@@ -64,6 +64,19 @@ system_library! {
         SSL_get_error: unsafe extern "C" fn(Pointer, c_int) -> c_int,
         SSL_get_verify_result: unsafe extern "C" fn(Pointer) -> c_long,
         X509_verify_cert_error_string: unsafe extern "C" fn(c_long) -> *const c_char,
+        SSL_get_peer_cert_chain: unsafe extern "C" fn(Pointer) -> Pointer,
+        OPENSSL_sk_value: unsafe extern "C" fn(Pointer, c_int) -> Pointer,
+        X509_check_host: unsafe extern "C" fn(Pointer, *const c_char, usize, c_uint, Pointer) -> c_int,
+        X509_check_ip_asc: unsafe extern "C" fn(Pointer, *const c_char, c_uint) -> c_int,
+        X509_STORE_new: unsafe extern "C" fn() -> Pointer,
+        X509_STORE_free: unsafe extern "C" fn(Pointer),
+        X509_STORE_load_locations: unsafe extern "C" fn(Pointer, *const c_char, *const c_char) -> c_int,
+        X509_STORE_set_flags: unsafe extern "C" fn(Pointer, c_ulong) -> c_int,
+        X509_STORE_CTX_new: unsafe extern "C" fn() -> Pointer,
+        X509_STORE_CTX_free: unsafe extern "C" fn(Pointer),
+        X509_STORE_CTX_init: unsafe extern "C" fn(Pointer, Pointer, Pointer, Pointer) -> c_int,
+        X509_STORE_CTX_set_default: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
+        X509_verify_cert: unsafe extern "C" fn(Pointer) -> c_int,
         BIO_s_mem: unsafe extern "C" fn() -> *const c_void,
         BIO_new: unsafe extern "C" fn(*const c_void) -> Pointer,
         BIO_read: unsafe extern "C" fn(Pointer, Pointer, c_int) -> c_int,
@@ -97,7 +110,8 @@ impl OpenSsl {
 /// Which server certificates are accepted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verification {
-    /// Any certificate of the given CA or of the system's CAs, as in Apache's C client.
+    /// Any certificate of the given CA, as in Apache's C client, or a certificate of the system's
+    /// CAs for the server's name.
     Legacy,
     /// Any certificate of the given CA.
     Chain,
@@ -165,6 +179,79 @@ pub fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<TlsError>())
 }
 
+/// Returns a host as certificates have it: without the zone of an IPv6 address or the dot of the
+/// DNS root.
+fn certificate_name(host: &str) -> &str {
+    host.split('%').next().unwrap_or(host).trim_matches('.')
+}
+
+/// Requires the server's name in a certificate, unless the caller's CA has issued it. Anybody can
+/// get a certificate for another name from one of the system's CAs.
+struct LegacyCheck {
+    host: String,
+    ca_file: CString,
+}
+
+impl LegacyCheck {
+    /// # Safety
+    /// `ssl` is valid, and has completed its handshake.
+    unsafe fn run(&self, openssl: &OpenSsl, ssl: Pointer) -> io::Result<()> {
+        let name = CString::new(&*self.host).unwrap_or_default();
+        // SAFETY: the caller's promise. `ssl` owns the chain, which begins with the leaf on a
+        // client. `OPENSSL_sk_value` returns null if there is no chain.
+        let is_accepted = unsafe {
+            let chain = (openssl.SSL_get_peer_cert_chain)(ssl);
+            let leaf = (openssl.OPENSSL_sk_value)(chain, 0);
+            let has_name = || match self.host.parse::<IpAddr>() {
+                Ok(_) => (openssl.X509_check_ip_asc)(leaf, name.as_ptr(), 0),
+                Err(_) => (openssl.X509_check_host)(
+                    leaf,
+                    name.as_ptr(),
+                    0,
+                    NO_PARTIAL_WILDCARDS,
+                    ptr::null_mut(),
+                ),
+            };
+            !leaf.is_null() && (has_name() == 1 || self.is_issued_by_own_ca(openssl, leaf, chain))
+        };
+
+        if is_accepted {
+            return Ok(());
+        }
+        Err(failure(format!(
+            "certificate verify failed: hostname mismatch: the certificate is not for {}, and its \
+             CA is not in {}",
+            self.host,
+            self.ca_file.to_string_lossy()
+        )))
+    }
+
+    /// Verifies the chain again, without the system's CAs.
+    ///
+    /// # Safety
+    /// `leaf` and `chain` are valid.
+    unsafe fn is_issued_by_own_ca(&self, openssl: &OpenSsl, leaf: Pointer, chain: Pointer) -> bool {
+        // SAFETY: the caller's promise. The store outlives the context, and null may be freed.
+        unsafe {
+            let store = (openssl.X509_STORE_new)();
+            let context = (openssl.X509_STORE_CTX_new)();
+            let is_verified = !store.is_null()
+                && !context.is_null()
+                && (openssl.X509_STORE_load_locations)(store, self.ca_file.as_ptr(), ptr::null()) == 1
+                // The file may have just an intermediate CA, whose root the system trusts.
+                && (openssl.X509_STORE_set_flags)(store, PARTIAL_CHAIN) == 1
+                && (openssl.X509_STORE_CTX_init)(context, store, leaf, chain) == 1
+                && (openssl.X509_STORE_CTX_set_default)(context, c"ssl_server".as_ptr()) == 1
+                && (openssl.X509_verify_cert)(context) == 1;
+
+            (openssl.X509_STORE_CTX_free)(context);
+            (openssl.X509_STORE_free)(store);
+            (openssl.ERR_clear_error)();
+            is_verified
+        }
+    }
+}
+
 /// TLS of one connection.
 pub struct TlsLayer {
     openssl: &'static OpenSsl,
@@ -174,6 +261,8 @@ pub struct TlsLayer {
     input: Pointer,
     /// The memory BIO to which OpenSSL writes the encrypted bytes for the server.
     output: Pointer,
+    /// With [`Verification::Legacy`], the check that follows the handshake.
+    legacy_check: Option<LegacyCheck>,
     /// Whether the handshake is complete.
     is_open: bool,
     /// Whether the server has sent `close_notify`.
@@ -233,17 +322,19 @@ impl TlsLayer {
             ssl,
             input,
             output,
+            legacy_check: None,
             is_open: false,
             has_ended: false,
             ciphertext: Vec::new(),
             written_bytes: 0,
         };
 
-        if config.verification != Verification::Legacy {
-            layer.expect_server(
-                config.server_name.as_deref().unwrap_or(host),
-                config.verification,
-            )?;
+        let host = certificate_name(config.server_name.as_deref().unwrap_or(host));
+        if config.verification == Verification::Legacy {
+            layer.legacy_check =
+                Some(LegacyCheck { host: host.to_owned(), ca_file: config.ca_file.clone() });
+        } else {
+            layer.expect_server(host, config.verification)?;
         }
 
         // Without input, this produces the ClientHello.
@@ -253,8 +344,6 @@ impl TlsLayer {
 
     /// Requires TLS 1.2 or later, and sets the name for SNI and for verification.
     fn expect_server(&mut self, host: &str, verification: Verification) -> io::Result<()> {
-        // Certificates have neither the zone of an IPv6 address nor the dot of the DNS root.
-        let host = host.split('%').next().unwrap_or(host).trim_matches('.');
         let is_address = host.parse::<IpAddr>().is_ok();
         let name = CString::new(host).unwrap_or_default();
 
@@ -330,6 +419,10 @@ impl TlsLayer {
             let result = unsafe { (self.openssl.SSL_connect)(self.ssl) };
             if result != 1 {
                 return self.check_result(result);
+            }
+            if let Some(check) = &self.legacy_check {
+                // SAFETY: `ssl` is valid, and the handshake is complete.
+                unsafe { check.run(self.openssl, self.ssl) }?;
             }
             self.is_open = true;
         }

@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::servers::client_security::SecureServer;
 use oxkeeper_compat_tests::servers::kdc::Kdc;
 use oxkeeper_compat_tests::servers::subject::Subject;
 use oxkeeper_compat_tests::servers::subject::tls::key_store_path;
-use oxkeeper_testkit::{ChildGuard, wait_for_ok};
+use oxkeeper_testkit::{ChildGuard, wait_for, wait_for_ok};
 
 const TLS: &str = "tls=1 tls_ca_file=ca.pem tls_cert_file=client.pem";
 const CERTIFICATE: &str = "x509:CN=client";
@@ -118,6 +118,33 @@ fn tls_verifies_the_server_and_invalid_options_are_reported() {
     expect(&mut with_password(&program, &secure), &[CERTIFICATE, "sasl:bob"]);
     assert!(client_hello(&program, "localhost").contains("localhost"));
     assert!(!client_hello(&program, "127.0.0.1").contains("127.0.0.1"));
+}
+
+#[test]
+fn init_ssl_requires_the_host_name_unless_the_callers_ca_is_the_issuer() {
+    let program = compile("static_tls.cc", Threading::Multi, Implementation::Oxkeeper, &[]);
+    let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
+
+    // The certificate lacks 127.0.0.2. With `client.crt`, only the system trusts its CA.
+    for (host, ca_file, expected) in [
+        ("127.0.0.2", "ca.pem", "connected, connected"),
+        ("127.0.0.1", "client.crt", "connected, connected"),
+        ("localhost", "client.crt", "connected, connected"),
+        ("127.0.0.2", "client.crt", "the certificate is not for 127.0.0.2"),
+    ] {
+        let log = secure.files.path.join("output");
+        let output = std::fs::File::create(&log).expect("a file");
+        let mut command =
+            command_with_library(&program.path, Threading::Multi, Implementation::Oxkeeper);
+        command.current_dir(key_store_path("")).env("SSL_CERT_FILE", key_store_path("ca.pem"));
+        command.arg(format!("{host}:{}", secure.tls_port)).arg(format!("{ca_file},client.pem"));
+        command.stdout(output.try_clone().expect("a file")).stderr(output);
+
+        let _client = ChildGuard::spawn(&mut command);
+        wait_for(format!("{expected:?} with {host} and {ca_file}"), || {
+            std::fs::read_to_string(&log).ok().filter(|text| text.contains(expected))
+        });
+    }
 }
 
 #[test]
