@@ -84,28 +84,50 @@ impl DigestAlgorithm {
     /// Computes the id for the `user:password` of an auth packet: the user, a colon, and the hash
     /// of the whole text in base64.
     pub fn digest_id(self, user_and_password: &[u8]) -> String {
-        let text = java_string::decode(user_and_password);
+        self.id_of_text(&java_string::decode(user_and_password))
+    }
+
+    fn id_of_text(self, text: &str) -> String {
         let user = text.split(':').next().unwrap_or_default();
         let mut id = String::with_capacity(user.len() + 1 + MAX_ENCODED_HASH_BYTES);
         id.push_str(user);
         id.push(':');
 
         match self {
-            Self::Md5 => append::<Md5>(&text, &mut id),
-            Self::Sha1 => append::<Sha1>(&text, &mut id),
-            Self::Sha224 => append::<Sha224>(&text, &mut id),
-            Self::Sha256 => append::<Sha256>(&text, &mut id),
-            Self::Sha384 => append::<Sha384>(&text, &mut id),
-            Self::Sha512 => append::<Sha512>(&text, &mut id),
-            Self::Sha512For224 => append::<Sha512_224>(&text, &mut id),
-            Self::Sha512For256 => append::<Sha512_256>(&text, &mut id),
-            Self::Sha3For224 => append::<Sha3_224>(&text, &mut id),
-            Self::Sha3For256 => append::<Sha3_256>(&text, &mut id),
-            Self::Sha3For384 => append::<Sha3_384>(&text, &mut id),
-            Self::Sha3For512 => append::<Sha3_512>(&text, &mut id),
+            Self::Md5 => append::<Md5>(text, &mut id),
+            Self::Sha1 => append::<Sha1>(text, &mut id),
+            Self::Sha224 => append::<Sha224>(text, &mut id),
+            Self::Sha256 => append::<Sha256>(text, &mut id),
+            Self::Sha384 => append::<Sha384>(text, &mut id),
+            Self::Sha512 => append::<Sha512>(text, &mut id),
+            Self::Sha512For224 => append::<Sha512_224>(text, &mut id),
+            Self::Sha512For256 => append::<Sha512_256>(text, &mut id),
+            Self::Sha3For224 => append::<Sha3_224>(text, &mut id),
+            Self::Sha3For256 => append::<Sha3_256>(text, &mut id),
+            Self::Sha3For384 => append::<Sha3_384>(text, &mut id),
+            Self::Sha3For512 => append::<Sha3_512>(text, &mut id),
         }
         id
     }
+}
+
+/// Returns whether an id comes from a login without a colon. Its first part is then the whole
+/// login, so its hash is that of the first part.
+pub(crate) fn lacks_user(id: &str) -> bool {
+    use DigestAlgorithm as A;
+
+    let Some((login, hash)) = id.split_once(':') else { return false };
+    // An id does not name its algorithm, but the length of the hash leaves few candidates.
+    let candidates: &[DigestAlgorithm] = match hash.len() {
+        24 => &[A::Md5],
+        28 => &[A::Sha1],
+        40 => &[A::Sha224, A::Sha512For224, A::Sha3For224],
+        44 => &[A::Sha256, A::Sha512For256, A::Sha3For256],
+        64 => &[A::Sha384, A::Sha3For384],
+        88 => &[A::Sha512, A::Sha3For512],
+        _ => &[],
+    };
+    candidates.iter().any(|algorithm| algorithm.id_of_text(login) == id)
 }
 
 /// Appends the hash of `text` to `id`, in base64.
@@ -154,6 +176,18 @@ pub(crate) fn mask_hash(id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_without_a_colon_has_no_name_to_log() {
+        for (_, algorithm) in NAMES {
+            for (login, expected) in [("sécret", "***"), ("alice:secret", "alice"), ("bob:", "bob")]
+            {
+                let identity =
+                    crate::Identity::new("digest", &algorithm.digest_id(login.as_bytes()));
+                assert_eq!(crate::user_name(&identity), expected, "{algorithm:?}");
+            }
+        }
+    }
 
     #[test]
     fn acls_may_contain_valid_digests_only() {

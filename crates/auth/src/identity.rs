@@ -1,6 +1,6 @@
 //! The identities of a connection.
 
-use crate::address;
+use crate::{address, digest};
 use core::net::IpAddr;
 use oxkeeper_proto::java_string;
 
@@ -83,9 +83,18 @@ fn bins_for(count: usize) -> usize {
     bins
 }
 
+/// Returns the user name for logs and operators. A digest login without a colon is all password, so
+/// its name is `***`.
+pub fn user_name(identity: &Identity) -> &str {
+    if &*identity.scheme == "digest" && digest::lacks_user(&identity.id) {
+        return "***";
+    }
+    unmasked_user_name(identity)
+}
+
 /// Returns the user name that `whoAmI` shows: the part of a digest before the colon, nothing for
 /// `super`, and otherwise the id.
-pub fn user_name(identity: &Identity) -> &str {
+pub fn unmasked_user_name(identity: &Identity) -> &str {
     match &*identity.scheme {
         "digest" => identity.id.split(':').next().unwrap_or_default(),
         "super" => "",

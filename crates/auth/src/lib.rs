@@ -15,7 +15,8 @@ mod session;
 
 pub use digest::{DigestAlgorithm, UnknownAlgorithm};
 pub use identity::{
-    Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity, user_name,
+    Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity,
+    unmasked_user_name, user_name,
 };
 pub use mechanism::{Mechanism, MechanismFactory, MechanismStep};
 pub use permissions::PermissionCache;

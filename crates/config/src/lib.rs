@@ -126,7 +126,7 @@ pub struct EffectiveProperties(pub BTreeMap<String, String>);
 
 impl EffectiveProperties {
     /// Returns names and values, secrets as `***`.
-    pub fn iter_masked(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn iter_masked(&self) -> impl Iterator<Item = (&str, std::borrow::Cow<'_, str>)> {
         self.0.iter().map(|(key, value)| (mask_key(key, value), mask_value(key, value)))
     }
 }

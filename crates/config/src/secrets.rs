@@ -8,6 +8,7 @@
 use super::table::{self, OptionRow};
 use super::value::Kind;
 use oxkeeper_java_text::properties::{self, trim};
+use std::borrow::Cow;
 
 const MASK: &str = "***";
 
@@ -18,10 +19,52 @@ const SECRET_KEYWORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "cre
 const JVM_PREFIXES: [&str; 10] =
     ["com.sun.", "file.", "java.", "jdk.", "line.", "log4j", "logback.", "os.", "sun.", "user."];
 
-/// Returns a value, or `***` if it may be a secret.
+/// Returns `***` if a value may be a secret, and otherwise the value without the passwords of URLs.
 #[must_use]
-pub fn mask_value<'a>(key: &str, value: &'a str) -> &'a str {
-    if is_secret(key) { MASK } else { value }
+pub fn mask_value<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
+    if is_secret(key) { MASK.into() } else { mask_urls(value) }
+}
+
+/// Masks the password in `scheme://user:password@host`, and in a parameter such as `?password=`.
+fn mask_urls(text: &str) -> Cow<'_, str> {
+    let Some((before, urls)) = text.split_once("://") else { return text.into() };
+
+    let mut masked = before.to_owned();
+    for part in urls.split("://") {
+        let (mut url, after) = part.split_at(part.find(['\r', '\n']).unwrap_or(part.len()));
+        masked.push_str("://");
+
+        // A password may contain an unescaped `/`, `@` or space, so it extends to the last `@`.
+        if let Some(at) = url.rfind('@')
+            && let Some((user, _)) = url[..at].split_once(':')
+        {
+            masked.extend([&mask_parameters(user), ":", MASK]);
+            url = &url[at..];
+        }
+        masked.extend([&mask_parameters(url), after]);
+    }
+    masked.into()
+}
+
+fn mask_parameters(url: &str) -> String {
+    const SEPARATORS: [char; 3] = ['?', '&', ';'];
+
+    let mut masked = String::new();
+    for parameter in url.split_inclusive(SEPARATORS) {
+        match parameter.split_once('=') {
+            Some((name, value)) if has_secret_keyword(name) => {
+                let separator = &value[value.trim_end_matches(SEPARATORS).len()..];
+                masked.extend([name, "=", MASK, separator]);
+            }
+            _ => masked.push_str(parameter),
+        }
+    }
+    masked
+}
+
+fn has_secret_keyword(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    SECRET_KEYWORDS.iter().any(|word| lower.contains(word))
 }
 
 /// Whether the value of a key may be a secret.
@@ -36,7 +79,6 @@ pub fn is_secret(key: &str) -> bool {
         return row.kind == Kind::Secret;
     }
 
-    let lower = name.to_ascii_lowercase();
     let is_jvm_property = || JVM_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     // Options of one family differ by only a few letters, so a misspelled secret may be closest to
     // another option of its family. The closest option must therefore be in a family without
@@ -45,7 +87,7 @@ pub fn is_secret(key: &str) -> bool {
         table::closest_option(name)
             .is_some_and(|near| secrets().all(|secret| family(secret.name) != family(near)))
     };
-    SECRET_KEYWORDS.iter().any(|word| lower.contains(word)) || !(is_jvm_property() || is_harmless())
+    has_secret_keyword(name) || !(is_jvm_property() || is_harmless())
 }
 
 /// Returns the part of a key that is safe to show. If the operator forgot the `=`, as in
@@ -97,7 +139,7 @@ pub(crate) fn mask_config(text: &str) -> String {
         let line_ending = &entry[entry.trim_end_matches(['\r', '\n']).len()..];
         match masked_entry(entry) {
             Some(masked) => out.extend([&masked, line_ending]),
-            None => out.push_str(entry),
+            None => out.push_str(&mask_urls(entry)),
         }
     }
     out
@@ -157,7 +199,7 @@ fn masked_entry(entry: &str) -> Option<String> {
 /// [`SECRET_KEYWORDS`], or begins with the family of a secret option.
 fn names_secret(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
-    SECRET_KEYWORDS.iter().any(|word| lower.contains(word))
+    has_secret_keyword(word)
         || secrets().any(|secret| {
             let family = family(secret.name).to_ascii_lowercase();
             lower.strip_prefix(&family).is_some_and(|rest| rest.starts_with('.'))
@@ -209,6 +251,23 @@ mod tests {
         ] {
             assert!(!is_secret(key), "{key}");
         }
+    }
+
+    #[test]
+    fn password_in_a_url_is_masked() {
+        for (value, expected) in [
+            ("https://ops:S@proxy:3128/a", "https://ops:***@proxy:3128/a"),
+            ("redis://:S@host", "redis://:***@host"),
+            ("http://ops:S/S@S S:S@[::1]:80", "http://ops:***@[::1]:80"),
+            ("a://u:S@one,b://v:S@two", "a://u:***@one,b://v:***@two"),
+            ("jdbc:x://db:1/a?user=u&Password=S&b=1", "jdbc:x://db:1/a?user=u&Password=***&b=1"),
+            ("jdbc:x://db;pwd=S", "jdbc:x://db;pwd=***"),
+            ("https://ops@host:8080/a?b=c", "https://ops@host:8080/a?b=c"),
+            ("zk/host:1@REALM", "zk/host:1@REALM"),
+        ] {
+            assert_eq!(mask_value("java.naming.provider.url", value), expected);
+        }
+        assert_eq!(mask_config("java.a=x://u:S@h\r\n# a@b"), "java.a=x://u:***@h\r\n# a@b");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Compares the schemes with the results of Java in `vectors/auth.tsv`.
 
-use oxkeeper_auth::{AuthOutcome, Identity, SchemeOptions, Schemes, add_identity, user_name};
+use oxkeeper_auth::{
+    AuthOutcome, Identity, SchemeOptions, Schemes, add_identity, unmasked_user_name,
+};
 use oxkeeper_proto::acl::{self, AclList};
 use oxkeeper_proto::records::{Acl, Id};
 use oxkeeper_proto::{ErrorCode, perms};
@@ -97,7 +99,7 @@ fn password_digests_match_java() {
             AuthOutcome::Ok
         );
         assert_eq!(ids, [Identity::new("digest", &text(fields[2]))]);
-        assert_eq!(user_name(&ids[0]), text(fields[3]));
+        assert_eq!(unmasked_user_name(&ids[0]), text(fields[3]));
     });
 }
 

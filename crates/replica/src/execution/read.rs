@@ -14,7 +14,7 @@ use crate::limits::meter::Meter;
 use crate::limits::multi_read::MultiReadLimits;
 use crate::wire::frame::{self, MIN_SHARED_BYTES, SharedPart};
 use crate::wire::request::Identities;
-use oxkeeper_auth::{Identity, PermissionCache, Schemes, user_name};
+use oxkeeper_auth::{Identity, PermissionCache, Schemes, unmasked_user_name};
 use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
@@ -209,7 +209,7 @@ impl<'a> ReadContext<'a> {
             ReadKind::WhoAmI => {
                 let info = |id: &'a Identity| ClientInfo {
                     auth_scheme: Some((&*id.scheme).into()),
-                    user: Some(user_name(id).into()),
+                    user: Some(unmasked_user_name(id).into()),
                 };
                 WhoAmIResponse { client_info: Some(self.identities.iter().map(info).collect()) }
                     .write(out);

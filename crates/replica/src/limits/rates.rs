@@ -8,7 +8,7 @@
 //! the time is ahead of now, beyond the allowed burst. A request waits for as long as the debt.
 
 use core::net::IpAddr;
-use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_auth::{Identity, unmasked_user_name};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
 use std::fmt;
@@ -49,9 +49,9 @@ pub enum Subject {
 impl Subject {
     pub(crate) fn covers_client(&self, peer: IpAddr, identities: &[Identity]) -> bool {
         match self {
-            Self::Identity { scheme, name } => identities
-                .iter()
-                .any(|identity| *identity.scheme == **scheme && user_name(identity) == name),
+            Self::Identity { scheme, name } => identities.iter().any(|identity| {
+                *identity.scheme == **scheme && unmasked_user_name(identity) == name
+            }),
             Self::Address { address, bits } => {
                 let common_bits = match (address, peer.to_canonical()) {
                     (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),

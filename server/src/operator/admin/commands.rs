@@ -153,7 +153,7 @@ impl AttachedServer {
                 .config
                 .properties
                 .iter_masked()
-                .map(|(key, value)| (key.to_owned(), value.to_owned())),
+                .map(|(key, value)| (key.to_owned(), value.into_owned())),
         );
         properties.into_iter().collect()
     }
