@@ -333,7 +333,7 @@ fn root_command() -> Command {
         )
         .after_help(
             "Without a command, oxkeeper runs a server. Without any argument, that is a \
-             standalone server on port 2181 with its data in ./data.\nSee `oxkeeper help \
+             standalone server on localhost:2181 with its data in ./data.\nSee `oxkeeper help \
              <COMMAND>` for details. Environment: SERVER_JVMFLAGS and JVMFLAGS (for -D options), \
              RUST_LOG.",
         )

@@ -21,7 +21,7 @@ use super::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, Notice, row
 pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [[--config] zoo.cfg]
        oxkeeper [server] [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]
        oxkeeper --version | --help
-Without arguments, runs a standalone server on port 2181 with its data in ./data.
+Without arguments, runs a standalone server on localhost:2181 with its data in ./data.
 -D flags are also read from SERVER_JVMFLAGS and JVMFLAGS; the command line takes precedence.";
 
 /// The start of `--config=FILE`.

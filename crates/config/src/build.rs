@@ -104,6 +104,9 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure>
     match config {
         Some(mut config) if loader.problems.is_empty() => match loader.startup_error.take() {
             None => {
+                if request.source == Source::Defaults {
+                    loader.restrict_to_loopback(&mut config);
+                }
                 config.security.unenforced = loader.unenforced_settings(request, &config);
                 Ok(config)
             }

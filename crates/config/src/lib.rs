@@ -215,6 +215,8 @@ pub struct ClientOptions {
     pub client_port: u16,
     /// clientPortAddress; `None` means all addresses.
     pub client_port_address: Option<IpAddr>,
+    /// Whether the client port also listens on `::1`, as it does without a configuration.
+    pub adds_ipv6_loopback: bool,
     /// The IPv6 scope id of the zone in clientPortAddress (`fe80::1%eth0`); 0 without a zone.
     pub client_port_zone: u32,
     /// clientPortListenBacklog; -1 if not set.

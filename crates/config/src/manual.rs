@@ -52,8 +52,9 @@ Unless an integer is marked as decimal, it may also be hexadecimal (`0x...`), or
 
 A standalone server ignores the options marked *Ensemble only*, as in ZooKeeper.
 
-Without any configuration, the server runs standalone on port 2181 with its data in `./data`. Its
-`tickTime` is then 2000 ms, as in ZooKeeper's sample file. In a `zoo.cfg` the default is 3000 ms.
+Without any configuration, the server runs standalone on port 2181 with its data in `./data`, and
+listens on loopback only. `oxkeeper 2181 ./data` listens on all addresses. Without a configuration,
+`tickTime` is 2000 ms, as in ZooKeeper's sample file. In a `zoo.cfg` the default is 3000 ms.
 
 Mistakes are handled as follows:
 

@@ -48,6 +48,8 @@ impl OperatorConfig {
 pub struct AdminConfig {
     /// admin.serverAddress; `None` means all addresses.
     pub address: Option<IpAddr>,
+    /// Whether the AdminServer also listens on `::1`, as it does without a configuration.
+    pub adds_ipv6_loopback: bool,
     /// admin.serverPort; 0 means any free one.
     pub port: u16,
     /// admin.idleTimeout, at least 1.

@@ -16,7 +16,9 @@ mod write;
 pub use descriptors::{DescriptorHeadroom, peek, reserve_descriptors, shutdown_read};
 pub use encrypted::{Decrypted, RecordLayer};
 pub use limits::{Admission, ConnectionLimits, Refusal};
-pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
+pub use listener::{
+    Listener, bind_ipv6_loopback, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection,
+};
 pub use lookup::{AddressOrder, listen_address, look_up};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};

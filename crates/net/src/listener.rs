@@ -44,6 +44,8 @@ pub fn wait_for_connection(listener: &TcpListener) {
 #[derive(Debug)]
 pub struct Listener {
     socket: mio::net::TcpListener,
+    /// A second socket, since no single one listens on both loopback addresses.
+    ipv6_loopback: Option<mio::net::TcpListener>,
 }
 
 impl Listener {
@@ -80,20 +82,33 @@ impl Listener {
 
     fn bind_one(address: SocketAddr, backlog: i32) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_nonblocking(true)?;
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
         }
         socket.set_reuse_address(true)?;
         socket.bind(&address.into())?;
         socket.listen(backlog)?;
-        Ok(Self { socket: mio::net::TcpListener::from_std(socket.into()) })
+        Self::adopt(socket.into())
     }
 
     /// Wraps a socket that is already listening, and makes it nonblocking.
     pub fn adopt(listener: TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        Ok(Self { socket: mio::net::TcpListener::from_std(listener) })
+        Ok(Self { socket: mio::net::TcpListener::from_std(listener), ipv6_loopback: None })
+    }
+
+    /// Also listens on `::1` with the same port, if the machine has that address.
+    ///
+    /// # Errors
+    /// See [`bind_ipv6_loopback`].
+    pub fn with_ipv6_loopback(self) -> io::Result<Self> {
+        let socket = bind_ipv6_loopback(self.local_address()?.port())?;
+        let ipv6_loopback = socket.map(Self::adopt).transpose()?.map(|it| it.socket);
+        Ok(Self { ipv6_loopback, ..self })
+    }
+
+    fn sockets(&mut self) -> impl Iterator<Item = &mut mio::net::TcpListener> {
+        [&mut self.socket].into_iter().chain(&mut self.ipv6_loopback)
     }
 
     /// Returns the bound address, with its real port.
@@ -108,8 +123,15 @@ impl Listener {
     /// The process or the machine lacks descriptors or memory. The connection still waits and
     /// causes no new event, so the caller has to try again after a pause.
     pub fn accept(&self) -> io::Result<Option<(Stream, SocketAddr)>> {
+        match (Self::accept_from(&self.socket)?, &self.ipv6_loopback) {
+            (None, Some(second)) => Self::accept_from(second),
+            (accepted, _) => Ok(accepted),
+        }
+    }
+
+    fn accept_from(socket: &mio::net::TcpListener) -> io::Result<Option<(Stream, SocketAddr)>> {
         loop {
-            match self.socket.accept() {
+            match socket.accept() {
                 Ok((socket, peer)) => {
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     return Ok(Some((Stream::plain(socket), peer)));
@@ -123,6 +145,22 @@ impl Listener {
                 Err(error) => return Err(error),
             }
         }
+    }
+}
+
+/// Listens on `::1`, in addition to a socket on 127.0.0.1. `localhost` may resolve to both, and a
+/// ZooKeeper client that picks a closed address pauses before it tries the other. Returns `None`
+/// without IPv6.
+///
+/// # Errors
+/// Another process has the port, and would get some of the clients.
+pub fn bind_ipv6_loopback(port: u16) -> io::Result<Option<TcpListener>> {
+    if is_ipv4_only() {
+        return Ok(None);
+    }
+    match TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(error),
+        bound => Ok(bound.ok().inspect(|socket| set_backlog(socket, -1))),
     }
 }
 
@@ -146,7 +184,7 @@ impl Source for Listener {
         token: Token,
         interests: Interest,
     ) -> io::Result<()> {
-        self.socket.register(registry, token, interests)
+        self.sockets().try_for_each(|socket| socket.register(registry, token, interests))
     }
 
     fn reregister(
@@ -155,10 +193,10 @@ impl Source for Listener {
         token: Token,
         interests: Interest,
     ) -> io::Result<()> {
-        self.socket.reregister(registry, token, interests)
+        self.sockets().try_for_each(|socket| socket.reregister(registry, token, interests))
     }
 
     fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        self.socket.deregister(registry)
+        self.sockets().try_for_each(|socket| socket.deregister(registry))
     }
 }

@@ -541,3 +541,25 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     assert!(pair.local.has_more());
     assert_eq!(pair.local.read(&mut buffer).unwrap(), 0);
 }
+
+#[test]
+fn a_loopback_listener_accepts_on_both_loopback_addresses() {
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let bind = || Listener::bind(([127, 0, 0, 1], port).into(), -1).unwrap().with_ipv6_loopback();
+    let mut hosts = vec!["127.0.0.1"];
+    if let Ok(_occupied) = std::net::TcpListener::bind(("::1", port)) {
+        assert!(bind().is_err());
+        hosts.push("::1");
+    }
+
+    let mut listener = bind().unwrap();
+    let mut poll = Poll::new().unwrap();
+    poll.registry().register(&mut listener, Token(0), Interest::READABLE).unwrap();
+    for host in hosts {
+        let client = TcpStream::connect((host, port)).unwrap();
+        let mut events = Events::with_capacity(2);
+        poll.poll(&mut events, TIMEOUT).unwrap();
+        assert!(!events.is_empty(), "{host}");
+        assert_eq!(listener.accept().unwrap().unwrap().1, client.local_addr().unwrap());
+    }
+}

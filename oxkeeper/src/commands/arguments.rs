@@ -86,7 +86,7 @@ pub(super) fn server(command: Command) -> Command {
                 .help("zoo.cfg, or port and data directory"),
         )
         .after_help(
-            "Without arguments, runs a standalone server on port 2181 with its data in ./data, \
+            "Without arguments, runs a standalone server on localhost:2181 with its data in ./data, \
              unless the installed zoo.cfg makes this host an ensemble member on that port; it \
              looks in conf beside the binary's directory, and in /etc/zookeeper/conf. \
              -Dkey=value sets an option that is not in zoo.cfg; SERVER_JVMFLAGS and JVMFLAGS may \

@@ -46,7 +46,9 @@ impl Listeners {
                 Some(_) => config.client_address().to_string(),
                 None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),
             };
-            Some(bind(config, sockets, config.client_address(), &display_address, CLIENTS)?)
+            let listener =
+                bind(config, sockets, config.client_address(), &display_address, CLIENTS)?;
+            Some(add_ipv6_loopback(config, listener)?)
         } else {
             None
         };
@@ -121,6 +123,18 @@ fn bind(
             "Unexpected exception, exiting abnormally: cannot bind to {display_address}: \
              {error}{remedy}"
         ))
+    })
+}
+
+/// Adds `::1` to the client port of a server without a configuration.
+fn add_ipv6_loopback(config: &ServerConfig, listener: Listener) -> Result<Listener, Failure> {
+    if !config.clients.adds_ipv6_loopback {
+        return Ok(listener);
+    }
+    listener.with_ipv6_loopback().map_err(|error| {
+        let port = config.clients.client_port;
+        let remedy = bind_remedy(config, CLIENTS, error.kind());
+        Failure::unexpected(format!("cannot bind to [::1]:{port}: {error}{remedy}"))
     })
 }
 

@@ -155,6 +155,10 @@ impl AdminServer {
     ) -> io::Result<Arc<Self>> {
         let listener = sockets.http_listener(ADMIN, config.address, config.port)?;
         let port = listener.local_addr()?.port();
+        let mut listeners = vec![listener];
+        if config.adds_ipv6_loopback {
+            listeners.extend(oxkeeper_net::bind_ipv6_loopback(port)?.map(Arc::new));
+        }
 
         // ZooKeeper reads the same configured interval as microseconds for `snapshot`, but as
         // milliseconds for `restore`. The two limiters below do the same.
@@ -175,10 +179,13 @@ impl AdminServer {
 
         let idle_time = Duration::from_millis(u64::from(config.idle_timeout_ms));
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let handler: Arc<dyn Handler> = server.clone();
-        std::thread::Builder::new()
-            .name("admin".to_owned())
-            .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))?;
+        for listener in listeners {
+            let handler: Arc<dyn Handler> = server.clone();
+            let tls = tls.clone();
+            std::thread::Builder::new()
+                .name("admin".to_owned())
+                .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))?;
+        }
 
         info!(
             "Started AdminServer on address {}, port {port} and command URL {}",

@@ -1,7 +1,9 @@
 //! Collects raw settings from `-D` flags, zoo.cfg, the dynamic configuration files and positional
 //! arguments, with ZooKeeper's precedence. Warns about unknown and misplaced keys.
 
+use crate::ServerConfig;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_java_text::properties::{self, trim};
@@ -22,6 +24,25 @@ impl Loader {
         self.set(rows::DATA_DIR.name, "./data", Origin::Default);
         self.set(rows::CLIENT_PORT.name, "2181", Origin::Default);
         self.set(rows::TICK_TIME.name, "2000", Origin::Default);
+    }
+
+    /// Keeps other machines from reaching a server that has no configuration. A property can still
+    /// choose the address of the AdminServer.
+    pub(super) fn restrict_to_loopback(&mut self, config: &mut ServerConfig) {
+        config.clients.client_port_address = Some(Ipv4Addr::LOCALHOST.into());
+        config.clients.adds_ipv6_loopback = true;
+        if let Some(admin) = &mut config.operator.admin
+            && !self.is_set_explicitly(rows::ADMIN_ADDRESS)
+        {
+            admin.address = Some(Ipv4Addr::LOCALHOST.into());
+            admin.adds_ipv6_loopback = true;
+        }
+
+        self.info(
+            "Listening on loopback only. To serve other machines, run `oxkeeper 2181 ./data` or \
+             pass a zoo.cfg"
+                .to_owned(),
+        );
     }
 
     /// Sets an option that does not come from a file or a property.

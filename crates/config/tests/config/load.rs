@@ -120,6 +120,25 @@ fn minimal_zoo_cfg_gets_zookeeper_defaults() {
 }
 
 #[test]
+fn only_a_server_without_configuration_is_limited_to_loopback() {
+    let addresses = |arguments: &[&str]| {
+        let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
+        let config = run(&arguments, "").unwrap().config;
+        let admin = config.operator.admin.unwrap();
+        [
+            (config.clients.client_port_address, config.clients.adds_ipv6_loopback),
+            (admin.address, admin.adds_ipv6_loopback),
+        ]
+    };
+    let loopback = (Some([127, 0, 0, 1].into()), true);
+    let all = (None, false);
+
+    assert_eq!(addresses(&[]), [loopback, loopback]);
+    assert_eq!(addresses(&["-Dzookeeper.admin.serverAddress=0.0.0.0"]), [loopback, all]);
+    assert_eq!(addresses(&["2181", "data"]), [all, all]);
+}
+
+#[test]
 fn server_without_configuration_runs_standalone() {
     let config = run(&[], "").unwrap().config;
     assert_eq!(config.data_dir, Path::new("./data"));
