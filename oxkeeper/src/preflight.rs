@@ -9,6 +9,7 @@ pub(crate) mod dry_run;
 mod hbase_site;
 mod java_only;
 mod limits;
+mod local_users;
 mod log_appenders;
 mod members;
 mod own_ports;
@@ -233,6 +234,7 @@ fn check_migration(
         report.warn(&warning);
     }
 
+    local_users::check(report, config, running);
     replacement::check(report, config, running, reports.unwrap_or_default());
     if queries_members {
         report.add(start::check_quorum_tls(config));

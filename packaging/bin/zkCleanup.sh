@@ -18,7 +18,7 @@ located="$("$OXKEEPER" locate -- "$ZOOCFG")" || exit 1
 eval "$located"
 
 if [ -z "$dataLogDir" ]; then
-  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$dataDir" $*
+  exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$dataDir" $*
 else
-  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$dataLogDir" "$dataDir" $*
+  exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$dataLogDir" "$dataDir" $*
 fi

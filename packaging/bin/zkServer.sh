@@ -41,7 +41,7 @@ ZOOMAIN="org.apache.zookeeper.server.quorum.QuorumPeerMain"
 JVMFLAGS="$SERVER_JVMFLAGS $JVMFLAGS"
 # Of files whose lines end as on Windows.
 JVMFLAGS="${JVMFLAGS//$'\r'/}"
-# They stand on the command line from here on; the program would read them from the environment a second time.
+# They are passed on below; the program would read them from the environment a second time.
 unset SERVER_JVMFLAGS
 export -n JVMFLAGS
 if declare -F split_flags >/dev/null; then
@@ -150,7 +150,47 @@ fi
 root_logger="${root_logger:+-Dzookeeper.root.logger=$root_logger}"
 
 options=($ZOO_DATADIR_AUTOCREATE "-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" ${root_logger:+"$root_logger"} "${flags[@]}")
-server=("$OXKEEPER" "${options[@]}" "$ZOOMAIN" "$ZOOCFG")
+
+# Every user can read a command line, and monitoring does. This sorts flags into the array `public`, and those that may have a
+# password into the text `private`, quoted for a variable of the environment.
+sort_flags() {
+  local flag index is_private="" quote="'\"'\"'"
+  local words='pass|pwd|secret|superdigest|credential|token'
+  local in_name="^-[^=]*($words)|^-d[^=]*(pw|key)=" in_value="($words)[a-z]*=|://.*:.*@"
+  public=() private=""
+  for flag; do
+    # Any other word continues the value before it.
+    if [[ $flag == [-@]* ]]; then
+      is_private=""
+      shopt -s nocasematch
+      [[ $flag == @* || $flag == -XX:* ]] || ! [[ $flag =~ $in_name || $flag =~ $in_value ]] || is_private=yes
+      shopt -u nocasematch
+    fi
+    if [ -z "$is_private" ]; then
+      public+=("$flag")
+      continue
+    fi
+    private+="'${flag//\'/$quote}' "
+    # The last definition wins, but the command line would override the environment.
+    for index in "${!public[@]}"; do
+      [[ $flag != -D* || ${public[index]} != "${flag%%=*}="* ]] || unset 'public[index]'
+    done
+  done
+}
+
+sort_flags "${options[@]}"
+server=("$OXKEEPER" "${public[@]}" "$ZOOMAIN" "$ZOOCFG")
+[ -z "$private" ] || export SERVER_JVMFLAGS="$private"
+
+# Writes the PID file. In dataDir, root gives it to the owner of that directory, who could otherwise not replace it.
+write_pid() {
+  if [ "$EUID" = 0 ] && [ "$ZOOPIDFILE" = "$dataDir/zookeeper_server.pid" ] && rm -f "$ZOOPIDFILE" 2>/dev/null; then
+    # With noclobber, the file is a new one, and not the target of a link.
+    (set -C && { echo -n "$1" >&3 && { chown --reference="$dataDir/." /dev/fd/3 2>/dev/null || :; }; } 3>"$ZOOPIDFILE")
+  else
+    echo -n "$1" >"$ZOOPIDFILE"
+  fi
+}
 
 # Whether a running process has this file as its output.
 is_written_to() {
@@ -190,12 +230,17 @@ case $1 in
       echo "already running as process $(cat "$ZOOPIDFILE")."
       exit 1
     fi
-    mkdir -p "$(dirname "$ZOOPIDFILE")"
     # Servers with several configurations share this file. Each appends to it, and only the first one empties it.
     is_written_to "$_ZOO_DAEMON_OUT" || : >"$_ZOO_DAEMON_OUT"
     nohup "${server[@]}" >>"$_ZOO_DAEMON_OUT" 2>&1 </dev/null &
     pid=$!
-    if ! echo -n "$pid" >"$ZOOPIDFILE"; then
+    # The server creates a missing dataDir, with the right mode and owner.
+    for _ in {1..50}; do
+      [ ! -d "$(dirname "$ZOOPIDFILE")" ] && kill -0 "$pid" 2>/dev/null || break
+      sleep 0.1
+    done
+    (umask o= && mkdir -p "$(dirname "$ZOOPIDFILE")")
+    if ! write_pid "$pid"; then
       echo FAILED TO WRITE PID
       exit 1
     fi
@@ -217,6 +262,11 @@ case $1 in
     fi
     ;;
   print-cmd)
+    if [ -n "$private" ]; then
+      sort_flags "${flags[@]}"
+      printf 'SERVER_JVMFLAGS=%q ' "$private"
+      JVMFLAGS="${public[*]}"
+    fi
     echo "\"$OXKEEPER\" $ZOO_DATADIR_AUTOCREATE -Dzookeeper.log.dir=\"$ZOO_LOG_DIR\" -Dzookeeper.log.file=\"$ZOO_LOG_FILE\" $root_logger $JVMFLAGS $ZOOMAIN \"$ZOOCFG\" > \"$_ZOO_DAEMON_OUT\" 2>&1 < /dev/null"
     ;;
   stop)
@@ -277,7 +327,8 @@ case $1 in
   status)
     echo "$clientPortReport"
     [ -n "$clientPort" ] || exit 1
-    STAT="$("$OXKEEPER" $CLIENT_JVMFLAGS "${flags[@]}" org.apache.zookeeper.client.FourLetterWordMain "$clientPortAddress" "$clientPort" srvr "$isSSL" 2>/dev/null | grep Mode)"
+    sort_flags $CLIENT_JVMFLAGS "${flags[@]}"
+    STAT="$(_JAVA_OPTIONS="$private$_JAVA_OPTIONS" "$OXKEEPER" "${public[@]}" org.apache.zookeeper.client.FourLetterWordMain "$clientPortAddress" "$clientPort" srvr "$isSSL" 2>/dev/null | grep Mode)"
     if [ -z "$STAT" ]; then
       if [ "$isSSL" = "true" ]; then
         echo " "

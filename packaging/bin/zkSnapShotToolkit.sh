@@ -13,4 +13,4 @@ else
   . "$ZOOBINDIR/zkEnv.sh"
 fi
 
-exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.SnapshotFormatter "$@"
+exec "$OXKEEPER" org.apache.zookeeper.server.SnapshotFormatter "$@"

@@ -48,7 +48,8 @@ use std::process::ExitCode;
 /// Parses the command line and the environment, and serves until a shutdown signal. Returns the
 /// exit code.
 pub fn main(arguments: impl IntoIterator<Item = String>) -> ExitCode {
-    main_with(arguments, |name| std::env::var(name).ok())
+    // One flag that is not UTF-8 must not hide the others in its variable.
+    main_with(arguments, |name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))
 }
 
 /// As [`main`], with environment variables from `variable`.

@@ -102,6 +102,32 @@ fn documented_procedure_restores_a_standalone_server() {
 }
 
 #[test]
+fn a_server_that_runs_as_root_creates_files_for_the_directory_owner() {
+    const OWNER: (u32, u32) = (1234, 5678);
+    let directory = TemporaryDirectory::new();
+    let at = |name: &str| directory.path.join(name);
+    let owner = |file: fs::Metadata| (file.uid(), file.gid());
+    fs::create_dir_all(at("server/data")).expect("writable");
+    chown(at("server/data"), Some(OWNER.0), Some(OWNER.1)).expect("needs root");
+
+    let mut server = Server::start_in(Subject::Oxkeeper, &Options::test_defaults(), &at("server"));
+    write(&server, "kept", 3);
+    server.kill();
+    let files = fs::read_dir(at("server/data/version-2")).expect("readable").flatten();
+    for path in files.map(|entry| entry.path()).chain([at("server/data/version-2")]) {
+        let file = fs::metadata(&path).expect("it exists");
+        assert_eq!((file.mode() & 0o7, owner(file)), (0, OWNER), "{}", path.display());
+    }
+
+    fs::write(at("unrelated"), "kept").expect("writable");
+    fs::remove_file(at("server/data/version-2/oxkeeper.lock")).expect("the lock");
+    symlink(at("unrelated"), at("server/data/version-2/oxkeeper.lock")).expect("writable");
+    server.restart();
+    let unrelated = fs::metadata(at("unrelated")).expect("it exists");
+    assert_eq!((unrelated.uid(), unrelated.len()), (0, 4));
+}
+
+#[test]
 fn root_restores_for_the_directory_owner_and_changes_nothing_through_symlinks() {
     const SERVICE: u32 = 65534;
     let directory = TemporaryDirectory::new();

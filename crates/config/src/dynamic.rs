@@ -23,6 +23,7 @@ use oxkeeper_zab::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// The suffix of temporary files.
@@ -246,7 +247,7 @@ impl DynamicFiles {
 /// before a reconfiguration removes these lines from it.
 pub fn back_up_static_config(config_file: &Path) {
     let backup = sibling_path(config_file, BACKUP_SUFFIX);
-    let copied = fs::read(config_file).and_then(|text| replace(&backup, &text));
+    let copied = fs::read(config_file).and_then(|text| replace_like(&backup, &text, config_file));
     if let Err(failure) = copied {
         warn!("Cannot back up {} to .bak: {failure}", config_file.display());
     }
@@ -361,16 +362,26 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
 
 /// Replaces a file durably and keeps its permissions.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_like(path, bytes, path)
+}
+
+/// Replaces a file durably. If `model` exists, the file gets its permissions and, from root, its
+/// owner: zoo.cfg may have passwords, and the service user must still be able to read it.
+fn replace_like(path: &Path, bytes: &[u8], model: &Path) -> io::Result<()> {
     let temporary = sibling_path(path, TEMPORARY_SUFFIX);
 
     // The service user could have placed a symlink at this path, and a server that runs as root
     // must not write through it. So the path is removed, and `create_new` refuses any file that
     // reappears.
     let _ = fs::remove_file(&temporary);
-    let mut file = File::create_new(&temporary)?;
-    if let Ok(before) = fs::metadata(path) {
-        file.set_permissions(before.permissions())?;
+    let model = fs::metadata(model).ok();
+    let mode = if model.is_some() { 0o600 } else { 0o666 };
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+    if let Some(model) = &model {
+        oxkeeper_kernel::create::copy_owner(model, &file)?;
+        file.set_permissions(fs::Permissions::from_mode(model.mode() & 0o777))?;
     }
+
     file.write_all(bytes)?;
     file.sync_all()?;
     oxkeeper_kernel::files::replace(&temporary, path)?;
@@ -411,6 +422,19 @@ mod tests {
             Stored::Missing => None,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn the_backup_of_a_private_zoo_cfg_is_private() {
+        let directory = tempfile::tempdir().unwrap();
+        let config_file = directory.path().join("zoo.cfg");
+        fs::write(&config_file, "ssl.keyStore.password=secret").unwrap();
+        fs::set_permissions(&config_file, fs::Permissions::from_mode(0o640)).unwrap();
+
+        back_up_static_config(&config_file);
+
+        let backup = fs::metadata(sibling_path(&config_file, BACKUP_SUFFIX)).unwrap();
+        assert_eq!(backup.mode() & 0o777, 0o640);
     }
 
     #[test]

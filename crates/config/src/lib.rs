@@ -66,6 +66,7 @@ use crate::four_letter::Whitelist;
 use oxkeeper_net::AddressOrder;
 use oxkeeper_replica::limits::multi_read::MultiReadLimits;
 use oxkeeper_replica::limits::rates::Rule;
+use oxkeeper_store::{Disk as _, RealDisk};
 use rustix::fs::Access;
 
 /// What the log, `preflight` and the health checks say while `db.autocreate` is true.
@@ -545,7 +546,7 @@ impl ServerConfig {
     pub fn prepare_directories(&self) -> Result<(), Failure> {
         for (option, directory) in self.named_directories() {
             if self.storage.data_dir_autocreate && !directory.exists() {
-                std::fs::create_dir_all(&directory).map_err(|error| {
+                RealDisk.create_directories(&directory).map_err(|error| {
                     unusable(&format!("cannot create {} ({option}): {error}", directory.display()))
                 })?;
             }

@@ -125,6 +125,16 @@ impl Readers {
     }
 }
 
+/// Returns whether every local user can read one of a server's snapshots or logs.
+#[must_use]
+pub fn is_world_readable(directories: &Directories) -> bool {
+    let entries = [directories.snapshots(), directories.logs()].map(fs::read_dir);
+    entries.into_iter().flatten().flatten().flatten().any(|entry| {
+        holds_data(&entry.file_name().to_string_lossy())
+            && Readers::of_path(&entry.path()).is_ok_and(|readers| readers == Readers::Everyone)
+    })
+}
+
 fn holds_data(name: &str) -> bool {
     names::is_standard_log_name(name)
         || names::is_standard_snapshot_name(name)

@@ -7,7 +7,7 @@ use crate::access::CopyDisk;
 use oxkeeper_store::disk::Disk as _;
 use oxkeeper_store::names;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "earlier-";
@@ -65,7 +65,7 @@ pub(crate) fn set_aside(
 
         // The list must be durable before the directory gets its name, so that `finish` can
         // complete the move after a crash.
-        fs::write(unfinished.join(MOVING), moved.join("\n"))?;
+        disk.create(&unfinished.join(MOVING))?.write_all(moved.join("\n").as_bytes())?;
         for path in [&unfinished.join(MOVING), &version, &unfinished] {
             File::open(path)?.sync_all()?;
         }

@@ -63,7 +63,7 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
             remove(&path.join(name))?;
         }
         let version = path.join("version-2");
-        create_directories(&version).map_err(|error| Failure::of_file(&version, &error))?;
+        create_data_directory(&version).map_err(|error| Failure::of_file(&version, &error))?;
     }
 
     let my_id_file = data.join("myid");
@@ -84,14 +84,26 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
     create_file(&log.join(INITIALIZE), "")
 }
 
-/// Creates a directory and its missing parents durably.
+/// Creates a directory for the configuration, and its missing parents, durably.
 ///
 /// # Errors
 /// The file system returns an error.
 pub fn create_directories(directory: &Path) -> io::Result<()> {
+    create_durably(directory, |path| fs::create_dir_all(path))
+}
+
+/// As [`create_directories`], for a directory that is closed to other users.
+///
+/// # Errors
+/// The file system returns an error.
+pub fn create_data_directory(directory: &Path) -> io::Result<()> {
+    create_durably(directory, |path| RealDisk.create_directories(path))
+}
+
+fn create_durably(directory: &Path, create: fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let directory = Path::new(".").join(directory);
     let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
-    fs::create_dir_all(&directory)?;
+    create(&directory)?;
     for path in missing {
         sync_parent(path)?;
     }
@@ -109,7 +121,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 fn create_file(path: &Path, text: &str) -> Result<(), Failure> {
     let create = || {
-        let mut file = fs::File::create_new(path)?;
+        let mut file = oxkeeper_kernel::create::new_file(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         sync_parent(path)

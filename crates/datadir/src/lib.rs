@@ -22,6 +22,7 @@ pub mod summary;
 pub mod txn_text;
 pub mod txnlog;
 
+pub use access::is_world_readable;
 pub use oxkeeper_base::failure::Failure;
 
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR};

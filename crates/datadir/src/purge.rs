@@ -3,7 +3,7 @@
 
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::{DiskRef, RealDisk, names, snapshot};
+use oxkeeper_store::{Disk as _, DiskRef, RealDisk, names, snapshot};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -123,7 +123,7 @@ fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
     }
     let below = directory.join(names::VERSION_DIRECTORY);
     if !below.is_dir() {
-        std::fs::create_dir_all(&below).map_err(|error| Failure::of_file(&below, &error))?;
+        RealDisk.create_directories(&below).map_err(|error| Failure::of_file(&below, &error))?;
     }
     Ok(below)
 }

@@ -774,7 +774,7 @@ fn owner_warning(snapshot: &Path, data_directory: &Path) -> Option<String> {
     is_doubtful.then(|| {
         format!(
             "{} is owned by uid {owner}. If the server runs as another user, change the owner of \
-             version-2 and its files before you start it",
+             the data directory and its content before you start it",
             snapshot.display()
         )
     })

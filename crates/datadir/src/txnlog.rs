@@ -14,7 +14,6 @@ use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::recovery::follows;
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{self, BufRead, BufWriter, Seek as _, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
@@ -219,7 +218,7 @@ pub fn recover(
 ) -> Result<(), Failure> {
     let mut log = LogFile::open(path)?;
     let target = with_suffix(path, ".fixed");
-    let mut file = match File::options().write(true).create_new(true).open(&target) {
+    let mut file = match oxkeeper_kernel::create::new_file(&target) {
         Ok(file) => file,
         Err(_) => {
             return Err(Failure::unexpected(format!(
@@ -363,7 +362,7 @@ pub fn chop(
     let target = with_suffix(path, &format!(".chopped{}", zxid.0));
 
     // The copy, or the first error that it has met.
-    let mut copy = File::create(&target).map(BufWriter::new);
+    let mut copy = oxkeeper_kernel::create::file(&target).map(BufWriter::new);
     let mut write = |bytes: &[u8]| {
         if let Ok(Err(error)) = copy.as_mut().map(|file| file.write_all(bytes)) {
             copy = Err(error);

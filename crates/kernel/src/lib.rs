@@ -31,6 +31,7 @@
 
 mod cgroup;
 pub mod clock;
+pub mod create;
 pub mod exec;
 pub mod files;
 pub mod huge_pages;

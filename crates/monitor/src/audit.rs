@@ -44,7 +44,10 @@ impl AuditLog {
             return Ok(None);
         }
 
-        let open = |path| RollingFile::open(path, MAX_FILE_BYTES, MAX_BACKUPS).map(Mutex::new);
+        // The entries have paths, users and password hashes.
+        let mode = oxkeeper_kernel::create::FILE_MODE;
+        let open =
+            |path| RollingFile::open(path, MAX_FILE_BYTES, MAX_BACKUPS, mode).map(Mutex::new);
         let file = config.audit_file.as_deref().map(open).transpose()?;
 
         let environment = crate::four_letter::environment::gather("");

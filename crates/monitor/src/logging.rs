@@ -10,6 +10,8 @@ mod console;
 
 pub use console::{Console, dropped_while_stalled, report_ended_stalls};
 
+use oxkeeper_kernel::create;
+use rustix::fs::{CWD, OFlags};
 use std::cell::RefCell;
 use std::fmt;
 use std::fs::{self, File};
@@ -99,7 +101,7 @@ pub fn start(options: &LogOptions, first_line: &str) {
     let mut file = None;
     let mut open_error = None;
     if appenders != Appenders::Console {
-        match RollingFile::open(&options.file, options.file_bytes, options.file_backups) {
+        match RollingFile::open(&options.file, options.file_bytes, options.file_backups, 0o666) {
             Ok(opened) => file = Some(opened),
             Err(error) => open_error = Some(error),
         }
@@ -244,6 +246,8 @@ pub struct RollingFile {
     path: PathBuf,
     max_bytes: u64,
     max_backups: u32,
+    /// The mode of new files, before the umask applies.
+    mode: u32,
     /// `None` after a rotation, until the file has been opened again.
     file: Option<File>,
     /// The current size of the file.
@@ -255,14 +259,14 @@ impl RollingFile {
     ///
     /// # Errors
     /// The directory cannot be created, or the file cannot be opened.
-    pub fn open(path: &Path, max_bytes: u64, max_backups: u32) -> io::Result<Self> {
+    pub fn open(path: &Path, max_bytes: u64, max_backups: u32, mode: u32) -> io::Result<Self> {
         if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty())
         {
-            fs::create_dir_all(directory)?;
+            create::directories(directory, 0o777)?;
         }
-        let file = File::options().create(true).append(true).open(path)?;
+        let file = create::file_at(CWD, path, OFlags::WRONLY | OFlags::APPEND, mode)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), max_bytes, max_backups, file: Some(file), bytes })
+        Ok(Self { path: path.to_owned(), max_bytes, max_backups, mode, file: Some(file), bytes })
     }
 
     /// Appends a line. The file is rotated first if the line would make it exceed its maximum size,
@@ -273,7 +277,8 @@ impl RollingFile {
         }
 
         if self.file.is_none()
-            && let Ok(reopened) = Self::open(&self.path, self.max_bytes, self.max_backups)
+            && let Ok(reopened) =
+                Self::open(&self.path, self.max_bytes, self.max_backups, self.mode)
         {
             *self = reopened;
         }
@@ -571,7 +576,7 @@ mod tests {
     fn log_files_are_rotated() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("deep/zookeeper.log");
-        let mut file = RollingFile::open(&path, 10, 2).unwrap();
+        let mut file = RollingFile::open(&path, 10, 2, 0o666).unwrap();
         for line in [
             "one\n",
             "two\n",
@@ -589,7 +594,7 @@ mod tests {
         assert_eq!(read(".3"), None);
         drop(file);
         // A later run appends to the file, and a deleted file is created again.
-        let mut file = RollingFile::open(&path, 10, 2).unwrap();
+        let mut file = RollingFile::open(&path, 10, 2, 0o666).unwrap();
         file.write(b"six\n");
         assert_eq!(read("").as_deref(), Some("six\n"));
         assert_eq!(read(".1").as_deref(), Some("four\nfive\n"));

@@ -413,8 +413,8 @@ pub(super) fn backup(command: Command) -> Command {
              delete one, the exit code is 1.\n\n--once verifies the newest snapshot and the logs \
              after it, and may need memory for the whole tree. Only `restore --check` verifies \
              older states and every digest. Corrupt files are named on standard error. If a \
-             server's log is corrupt, the backup continues from its next snapshot.\n\nOther users \
-             can read a copy only if they can read all source files. To give a group access, set \
+             server's log is corrupt, the backup continues from its next snapshot.\n\nOnly a copy's \
+             owner can read it, and its group if that can read all source files. To give a group access, set \
              the target directory's group to the source's, with the setgid bit.",
         )
 }

@@ -6,11 +6,11 @@ use super::{
 };
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
-use oxkeeper_datadir::initialize::{create_directories, sync_parent};
+use oxkeeper_datadir::initialize::{create_data_directory, create_directories, sync_parent};
 use oxkeeper_java_text::properties;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, chown};
+use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown, lchown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,7 +52,8 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
         for directory in
             [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")]
         {
-            fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
+            create_data_directory(directory)
+                .map_err(|error| Failure::of_file(directory, &error))?;
             chown_recursive(directory).map_err(|error| Failure::of_file(directory, &error))?;
         }
         command.uid(USER).gid(USER);
@@ -180,8 +181,10 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     }
 
     let failed = |error: io::Error| Failure::of_file(file, &error);
+    let is_data = file.ends_with("myid");
     if let Some(directory) = file.parent() {
-        create_directories(directory).map_err(failed)?;
+        let create = if is_data { create_data_directory } else { create_directories };
+        create(directory).map_err(failed)?;
     }
 
     // Only the owner may read a file with passwords.
@@ -190,11 +193,15 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     } else {
         0o666
     };
-    let mut created =
-        File::options().write(true).create_new(true).mode(mode).open(file).map_err(failed)?;
+    let created = if is_data {
+        oxkeeper_kernel::create::new_file(file)
+    } else {
+        File::options().write(true).create_new(true).mode(mode).open(file)
+    };
+    let mut created = created.map_err(failed)?;
     created.write_all(text.as_bytes()).map_err(failed)?;
     if needs_chown {
-        chown(file, Some(USER), Some(USER)).map_err(failed)?;
+        fchown(&created, Some(USER), Some(USER)).map_err(failed)?;
     }
 
     // Without fsync, a power failure could leave an empty file. Later starts would see that the
@@ -210,7 +217,7 @@ fn chown_recursive(directory: &Path) -> io::Result<()> {
         if entry.file_type()?.is_dir() {
             chown_recursive(&entry.path())?;
         } else if !entry.file_type()?.is_symlink() {
-            chown(entry.path(), Some(USER), Some(USER))?;
+            lchown(entry.path(), Some(USER), Some(USER))?;
         }
     }
     Ok(())

@@ -4,8 +4,8 @@
 //! same `dataDir`, else the same client port. This needs Linux.
 
 use super::hbase_site;
-use oxkeeper_config::PartialConfig;
 use oxkeeper_config::args::{CONFIG_PREFIX, SERVER_CLASSES, split_flags};
+use oxkeeper_config::{PartialConfig, is_secret, table};
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_java_text::{jvm, os_error_text};
 use oxkeeper_kernel::process::Process;
@@ -79,6 +79,16 @@ impl RunningServer {
         let definitions = self.flags.iter().filter_map(|flag| flag.strip_prefix("-D"));
         let pairs = definitions.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    /// Returns the secret options on its command line, without their values.
+    pub(super) fn secrets_in_arguments(&self) -> Vec<&'static str> {
+        let row_of = |argument: &String| {
+            let (key, _) = argument.strip_prefix("-D")?.split_once('=')?;
+            table::find(key.strip_prefix("zookeeper.").unwrap_or(key))
+        };
+        let rows = self.process.arguments.iter().filter_map(row_of);
+        rows.map(|row| row.name).filter(|name| is_secret(name)).collect()
     }
 
     /// Returns whether a path of the server and one of this process lead to the same file.

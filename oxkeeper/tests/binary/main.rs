@@ -10,6 +10,7 @@ mod diagnostics;
 mod edited_members;
 mod ensemble;
 mod first_start;
+mod local_users;
 mod manual;
 mod membership_changes;
 mod network_backup;

@@ -85,7 +85,7 @@ pub(crate) fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Stag
 }
 
 fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<()> {
-    let mut file = File::create(path)?;
+    let mut file = oxkeeper_kernel::create::file(path)?;
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut received_at = Instant::now();
 

@@ -1,17 +1,14 @@
 //! Creates the files of a backup or restore with their final mode and owner.
-//!
-//! Root may run a restore in directories of the service user, who can replace any path in them with
-//! a link. So root never changes an owner by path. It calls `fchown` on the descriptor of what it
-//! has just created, and only with the owner of the open parent directory.
 
 use super::Readers;
-use oxkeeper_store::RealDisk;
+use oxkeeper_kernel::create;
 use oxkeeper_store::disk::{Disk, DiskFile, Entry, FileRef, Identity, Lock, OpenMode};
-use rustix::fs::{Dir, Mode, OFlags, RawMode, mkdirat, openat};
-use rustix::io::Errno;
+use oxkeeper_store::{RealDisk, names};
+use rustix::fs::{Mode, OFlags, RawMode, openat};
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, fchown};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,7 +23,8 @@ pub(crate) enum Owner {
     Directory,
 }
 
-/// The machine's disk, on which new files are closed to all but `readers`. The umask also applies.
+/// The machine's disk, on which new files are closed to all but `readers`, and always to other
+/// users than their owner and group. The umask also applies.
 #[derive(Clone, Copy)]
 pub(crate) struct CopyDisk {
     pub readers: Readers,
@@ -44,22 +42,29 @@ impl CopyDisk {
 
     fn create_new(&self, path: &Path) -> io::Result<File> {
         let parent = open_parent(path)?;
-        let metadata = parent.metadata()?;
-        let mode = Mode::from_raw_mode((self.mode_in(&metadata) & 0o666) as RawMode);
+        let name = Path::new(path.file_name().unwrap_or_default());
+        let mode = self.mode_in(&parent.metadata()?) & create::FILE_MODE;
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = File::from(openat(&parent, path.file_name().unwrap_or_default(), flags, mode)?);
 
-        self.set_owner(&file, &metadata)?;
-        Ok(file)
+        match self.owner {
+            Owner::Caller => {
+                Ok(openat(&parent, name, flags, Mode::from_raw_mode(mode as RawMode))?.into())
+            }
+            Owner::Directory => create::file_at(parent.as_fd(), name, flags, mode),
+        }
     }
 
-    fn changes_owner(&self) -> bool {
-        self.owner == Owner::Directory && rustix::process::geteuid().is_root()
+    /// Creates a directory, unless it exists.
+    fn create_with_mode(&self, directory: &Path, mode: u32) -> io::Result<()> {
+        match self.owner {
+            Owner::Caller => fs::DirBuilder::new().recursive(true).mode(mode).create(directory),
+            Owner::Directory => create::directories(directory, mode),
+        }
     }
 
     /// Returns the mode for a new directory in `parent`. A file gets it without the execute bits.
     fn mode_in(&self, parent: &Metadata) -> u32 {
-        let mode = self.readers.directory_mode(parent.gid());
+        let mode = self.readers.directory_mode(parent.gid()) & create::DIRECTORY_MODE;
         // In a setgid directory, new files always get the directory's group.
         if parent.mode() & SET_GROUP_ID != 0 {
             return mode;
@@ -68,24 +73,6 @@ impl CopyDisk {
         // Otherwise the system and the mount options decide whether a file gets our group or its
         // parent's, so the mode must be safe for both.
         mode & self.readers.directory_mode(rustix::process::getegid().as_raw())
-    }
-
-    fn set_owner(&self, created: &File, parent: &Metadata) -> io::Result<()> {
-        if !self.changes_owner() {
-            return Ok(());
-        }
-
-        let Err(error) = fchown(created, Some(parent.uid()), Some(parent.gid())) else {
-            // Fsync now, because a later fdatasync need not make the new owner durable. The result
-            // is ignored for a directory, since some file systems cannot fsync directories.
-            let synced = created.sync_all();
-            return if created.metadata()?.is_dir() { Ok(()) } else { synced };
-        };
-        match Errno::from_io_error(&error) {
-            // NFS with `root_squash`, for instance. The restore warns of a wrong owner.
-            Some(Errno::PERM | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Ok(()),
-            _ => Err(error),
-        }
     }
 }
 
@@ -103,32 +90,16 @@ impl Disk for CopyDisk {
         if directory.is_dir() {
             return Ok(());
         }
-        let Some(name) = directory.file_name() else { return fs::create_dir_all(directory) };
 
-        // Parents hold no copies, and other users may need to pass through them.
-        Self { readers: Readers::Everyone, ..*self }.create_directories(parent_of(directory))?;
-        if !self.changes_owner() {
-            let mode = self.mode_in(&fs::metadata(parent_of(directory))?);
-            return fs::DirBuilder::new().recursive(true).mode(mode).create(directory);
+        // The parent of a `version-2` is a data directory too. Other parents hold no copies, and
+        // other users may need to pass through them.
+        let parent = parent_of(directory);
+        if directory.ends_with(names::VERSION_DIRECTORY) {
+            self.create_directories(parent)?;
+        } else {
+            self.create_with_mode(parent, 0o755)?;
         }
-
-        let parent = open_parent(directory)?;
-        let metadata = parent.metadata()?;
-        match mkdirat(&parent, name, Mode::from_raw_mode(self.mode_in(&metadata) as RawMode)) {
-            Err(Errno::EXIST) if directory.is_dir() => return Ok(()),
-            created => created?,
-        }
-
-        // `mkdir` returns no descriptor, so the name may already be that of another directory.
-        // Change the owner only if the opened directory is empty, so that root gives away no files.
-        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let created = File::from(openat(&parent, name, flags, Mode::empty())?);
-        for entry in Dir::read_from(&created)? {
-            if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
-                return Err(Errno::NOTEMPTY.into());
-            }
-        }
-        self.set_owner(&created, &metadata)
+        self.create_with_mode(directory, self.mode_in(&fs::metadata(parent)?))
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {

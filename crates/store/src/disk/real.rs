@@ -5,6 +5,7 @@ use super::{
     is_no_space, is_permission_denied, is_unreachable, release,
 };
 use crate::names;
+use oxkeeper_kernel::create;
 use rustix::fs::{
     Access, AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, accessat, flock, openat,
     renameat, statat, unlinkat,
@@ -60,14 +61,17 @@ pub(super) trait Root: Send + Sync {
     }
 
     fn open_file(&self, path: &Path, mut flags: OFlags) -> io::Result<fs::File> {
-        let mut mode = Mode::from_raw_mode(0o666);
-        if flags.contains(OFlags::CREATE) && self.directory().is_some_and(|it| it.is_shared) {
-            flags |= OFlags::EXCL;
-            mode = Mode::from_raw_mode(0o600);
+        if !flags.contains(OFlags::CREATE) {
+            let open = || openat(self.descriptor(), path, flags | OFlags::CLOEXEC, Mode::empty());
+            return Ok(rustix::io::retry_on_intr(open)?.into());
         }
 
-        let open = || openat(self.descriptor(), path, flags | OFlags::CLOEXEC, mode);
-        Ok(rustix::io::retry_on_intr(open)?.into())
+        let mut mode = create::FILE_MODE;
+        if self.directory().is_some_and(|it| it.is_shared) {
+            flags |= OFlags::EXCL;
+            mode = 0o600;
+        }
+        create::file_at(self.descriptor(), path, flags, mode)
     }
 }
 
@@ -168,11 +172,19 @@ impl<T: Root> Disk for T {
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
         match self.directory() {
-            None => fs::create_dir_all(directory),
-            // Unlike `create_dir_all`, this fails if the directory exists. The caller is recreating
-            // a deleted directory, so an existing one was put there by somebody else.
+            None => {
+                // The parent of a `version-2` is a data directory too.
+                if directory.ends_with(names::VERSION_DIRECTORY)
+                    && let Some(parent) = directory.parent()
+                {
+                    create::directories(parent, create::DIRECTORY_MODE)?;
+                }
+                create::directories(directory, create::DIRECTORY_MODE)
+            }
+            // This fails if the directory exists. The caller is recreating a deleted directory, so
+            // an existing one was put there by somebody else.
             Some(parent) => {
-                Ok(rustix::fs::mkdirat(&parent.file, directory, Mode::from_raw_mode(0o777))?)
+                create::directory_at(parent.file.as_fd(), directory, create::DIRECTORY_MODE)
             }
         }
     }
@@ -258,7 +270,7 @@ fn is_locking_forbidden(root: &impl Root, lock: &Path) -> bool {
     outcome == Err(Errno::ACCESS)
 }
 
-/// Opens or creates a lock file. A server that once ran as root leaves a lock file that the service
+/// Opens or creates a lock file. A server that once ran as root may leave a lock file that the service
 /// user can only read. `flock` needs no write access, so such a file is opened read-only. If the
 /// directory itself is not writable, the error is returned.
 fn open_lock_file(root: &impl Root, path: &Path) -> io::Result<fs::File> {
