@@ -238,6 +238,7 @@ fn check_migration(
     replacement::check(report, config, running, reports.unwrap_or_default());
     if queries_members {
         report.add(start::check_quorum_tls(config));
+        report.add(start::check_member_hostnames(config));
     }
 }
 

@@ -13,8 +13,8 @@ use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::admin::EXIT_ADMIN_SERVER;
 use crate::operator::limits;
-use crate::peers::handshake::security::LinkSecurity;
-use crate::peers::handshake::{probe, tls_probe};
+use crate::peers::handshake::security::{LinkSecurity, LinkTls};
+use crate::peers::handshake::{hostname_probe, probe, tls_probe};
 use crate::peers::socket::listen::my_id_advice;
 use crate::peers::socket::loopback;
 use crate::sasl;
@@ -219,6 +219,17 @@ pub fn check_quorum_tls(config: &ServerConfig) -> Vec<Finding> {
             Finding::Warning(format!("{}: {}", mismatch.message(sid), mismatch.remedy()))
         })
         .collect()
+}
+
+/// Fails for each running member whose certificate this server would reject for its names.
+#[must_use]
+pub fn check_member_hostnames(config: &ServerConfig) -> Vec<Finding> {
+    let Some(ensemble) = &config.ensemble else { return Vec::new() };
+    // `check_security` reports an error.
+    let Ok(Some(tls)) = LinkTls::open(config, ensemble.options.tls) else { return Vec::new() };
+
+    let mismatches = hostname_probe::find_mismatches(config, &tls);
+    mismatches.into_iter().map(|message| Finding::Failed(Failure::unexpected(message))).collect()
 }
 
 /// Binds the server's ports one after another, and collects a finding for each.

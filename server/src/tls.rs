@@ -57,8 +57,7 @@ impl ClientContext {
 /// An option that cannot be honoured.
 pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure> {
     let texts = &config.security.tls.0;
-    Options::read(family, config.security.fips_mode, &|name| texts.get(name).cloned())
-        .map_err(|error| invalid_option(&error))
+    Options::read(family, &|name| texts.get(name).cloned()).map_err(|error| invalid_option(&error))
 }
 
 /// Loads the stores, and reloads them on change for as long as the context is alive. If new files

@@ -120,6 +120,7 @@ fn certificate_hostname_mismatch_is_reported() {
         .line("standaloneEnabled", "false")
         .line("server.1", &member("127.0.0.1"))
         .line("sslQuorum", "true")
+        .line("ssl.quorum.hostnameVerification", "true")
         .line("ssl.quorum.keyStore.location", &store("client.pem"))
         .line("ssl.quorum.trustStore.location", &store("ca.pem"));
     fs::create_dir_all(directory.path.join("data")).expect("a directory");
@@ -133,33 +134,6 @@ fn certificate_hostname_mismatch_is_reported() {
         run(&["preflight", "--offline", &server.configuration().display().to_string()])
             .contains(text)
     );
-}
-
-#[test]
-fn incoming_peer_with_a_client_certificate_is_reported_while_connected() {
-    let directory = TemporaryDirectory::new();
-    let address = || format!("127.0.0.1:{}:{}", free_port(), free_port());
-    let options = Options::test_defaults()
-        .line("initLimit", "20")
-        .line("syncLimit", "20")
-        .line("server.1", &address())
-        .line("server.2", &address())
-        .line("sslQuorum", "true")
-        .line("ssl.quorum.keyStore.location", &store("server.pem"))
-        .line("ssl.quorum.trustStore.location", &store("ca.pem"));
-    let [member, mut peer] = [(1, "server.pem"), (2, "client.pem")].map(|(id, file)| {
-        let home = directory.path.join(id.to_string());
-        fs::create_dir_all(home.join("data")).expect("a directory");
-        fs::write(home.join("data/myid"), id.to_string()).expect("a file");
-        let options = options.clone().line("ssl.quorum.client.keyStore.location", &store(file));
-        Server::spawn_in(Subject::Oxkeeper, &options, &home)
-    });
-    let is_reported =
-        || Some(four_letter(member.address(), b"hlth").ok()?.contains("certificate-host"));
-
-    member.wait_until("the warning", || is_reported() == Some(true));
-    peer.kill();
-    member.wait_until("the end of the warning", || is_reported() == Some(false));
 }
 
 const ALICE: (&str, &str) = ("Authorization", "digest alice:wonder land");

@@ -106,7 +106,7 @@ fn context(version: &str, side: Side, [keys, trust]: Stores) -> Result<Context, 
         "ssl.hostnameVerification" => Some("false".to_owned()),
         _ => None,
     };
-    let options = tls::Options::read(Family::Client, true, &lookup).unwrap();
+    let options = tls::Options::read(Family::Client, &lookup).unwrap();
     Context::open(options, side).map_err(|error| error.to_string())
 }
 

@@ -463,7 +463,11 @@ fn inject(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
                 &subject_alt_names(&ensemble.address(2).ip().to_string()),
             );
         }
-        Fault::WrongHost => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
+        Fault::WrongHost => {
+            secrets.make_key_store("ca", "member3", "IP:127.0.0.99");
+            // With the option unset, the member would exit before the others could refuse it.
+            secrets.set(ensemble, 2, ("ssl.quorum.hostnameVerification", "true"));
+        }
     }
 }
 

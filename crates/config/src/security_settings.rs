@@ -98,9 +98,6 @@ impl SecuritySetting {
             _ if self.is_for_jvm() => {
                 "it only applies to a JVM; replace it with the ssl.* options in zoo.cfg".to_owned()
             }
-            option if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name => {
-                "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned()
-            }
             option if option.starts_with("java.") => {
                 format!("set -D{option}=FILE in SERVER_JVMFLAGS, or remove the ineffective setting")
             }

@@ -163,7 +163,7 @@ impl Security {
         };
 
         let open = |lookup: &dyn Fn(&str) -> Option<String>| {
-            Options::read(Family::Client, fips_mode, lookup)
+            Options::read(Family::Client, lookup)
                 .and_then(|options| Context::open(options, Side::Client))
                 .map(Arc::new)
         };

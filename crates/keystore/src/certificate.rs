@@ -145,6 +145,17 @@ impl Certificate {
         self.hosts.matches_host(host)
     }
 
+    /// As [`Self::matches_host`], but also by the JDK's rules, which ZooKeeper applies between
+    /// members in its default FIPS mode.
+    pub fn matches_member_host(&self, host: &str) -> bool {
+        self.hosts.matches_host(host) || self.hosts.matches_name_as_jdk(host)
+    }
+
+    /// Whether an alternative name is an IP address.
+    pub fn has_address(&self) -> bool {
+        self.hosts.has_address()
+    }
+
     /// Whether this certificate shares no host name or IP address with `previous`. The result is
     /// false if only this certificate has host names, or only this one has addresses, because a
     /// name and an address may denote the same machine.

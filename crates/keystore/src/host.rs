@@ -13,7 +13,7 @@ pub(crate) struct Hosts {
     /// The DNS names in `subjectAltName`, which may contain a wildcard.
     names: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// Set only if no alternative name is a host or an address.
+    /// Set only if no alternative name is a DNS name.
     common_name: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Hosts {
             }
         }
 
-        if hosts.names.is_empty() && hosts.addresses.is_empty() {
+        if hosts.names.is_empty() {
             hosts.common_name = common_name;
         }
         Ok(hosts)
@@ -63,8 +63,33 @@ impl Hosts {
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
         names
             .iter()
-            .chain(&self.common_name)
+            .chain(self.sole_common_name())
             .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
+    }
+
+    /// Whether a host name matches by the JDK's rules: the common name counts even beside IP
+    /// addresses, and each label may have wildcards.
+    pub(crate) fn matches_name_as_jdk(&self, host: &str) -> bool {
+        if host.starts_with('[') || host.parse::<IpAddr>().is_ok() {
+            return false;
+        }
+
+        let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+        self.names.iter().chain(&self.common_name).any(|pattern| {
+            let pattern = pattern.to_ascii_lowercase();
+            let mut labels = pattern.split('.').zip(host.split('.'));
+            pattern.split('.').count() == host.split('.').count()
+                && labels.all(|(pattern, label)| matches_label(pattern, label))
+        })
+    }
+
+    pub(crate) fn has_address(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    /// Returns the common name, unless an alternative name is a host or an address.
+    fn sole_common_name(&self) -> Option<&String> {
+        self.common_name.as_ref().filter(|_| self.addresses.is_empty())
     }
 
     /// Whether these hosts are certainly different from the `previous` ones.
@@ -82,13 +107,26 @@ impl Hosts {
     }
 
     fn patterns(&self) -> impl Iterator<Item = &String> {
-        self.names.iter().chain(&self.common_name)
+        self.names.iter().chain(self.sole_common_name())
     }
 }
 
 pub(crate) fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {
     let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).map_err(|_| Malformed)
+}
+
+/// Whether one label of a host matches a pattern, in which each `*` stands for any text.
+fn matches_label(pattern: &str, label: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else {
+        return !label.is_empty() && pattern == label;
+    };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = label.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    let find_parts = |inner| {
+        middle.split('*').try_fold(inner, |rest: &str, part| Some(rest.split_once(part)?.1))
+    };
+    inner.and_then(find_parts).is_some()
 }
 
 /// Whether a host matches a name of a certificate. The first `*` matches any text without a dot.
@@ -98,4 +136,32 @@ fn matches(pattern: &str, host: &str) -> bool {
     };
     let middle = host.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
     middle.is_some_and(|middle| !middle.contains('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jdk_rules_allow_wildcards_in_each_label() {
+        for (pattern, host, expected) in [
+            ("*.*.svc", "zk-0.members.svc", true),
+            ("zk-*-*.Test", "ZK-a-1.test.", true),
+            ("zk-*-*.test", "zk-a.test", false),
+            ("*.*.svc", "a.b.c.svc", false),
+            ("*.*.svc", "a.svc", false),
+            ("*.*.*.*", "192.0.2.1", false),
+        ] {
+            let hosts = Hosts { names: vec![pattern.to_owned()], ..Hosts::default() };
+            assert_eq!(hosts.matches_name_as_jdk(host), expected, "{pattern} {host}");
+        }
+    }
+
+    #[test]
+    fn jdk_rules_use_the_common_name_unless_there_is_a_dns_name() {
+        let with = |names: &[u8]| Hosts::read(Some(names), Some("zk1".to_owned())).unwrap();
+        let with_address = with(&[0x30, 6, ADDRESS, 4, 192, 0, 2, 1]);
+        assert!(with_address.matches_name_as_jdk("zk1") && !with_address.matches_host("zk1"));
+        assert!(!with(&[0x30, 3, DNS_NAME, 1, b'a']).matches_name_as_jdk("zk1"));
+    }
 }

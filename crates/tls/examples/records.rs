@@ -52,7 +52,7 @@ fn context(side: Side, key: &str) -> Context {
         "ssl.trustStore.location" => Some(format!("{STORES}ca.pem")),
         _ => None,
     };
-    let options = Options::read(Family::Client, true, &lookup).expect("options");
+    let options = Options::read(Family::Client, &lookup).expect("options");
     Context::open(options, side).expect("stores")
 }
 

@@ -7,7 +7,7 @@
 
 use crate::configurations::Configurations;
 use crate::error::OptionError;
-use crate::hostnames::{HostnameMismatch, OnMismatch, PeerMismatches, UnverifiedPeer, matches_any};
+use crate::hostnames::{ExpectedHosts, HostnameMismatch, Peer, RejectedMembers, matches_member};
 use crate::key_selection::KeyIndices;
 use crate::lifetime::{CredentialKind, ValidityPeriod, now};
 use crate::options::{Family, Options};
@@ -72,8 +72,8 @@ pub struct Context {
     /// One list for each address in this member's `server.N` line: the configured host, followed by
     /// the IP addresses to which that host resolves.
     own_hosts: Mutex<Vec<Vec<String>>>,
-    /// The quorum peers that were accepted although their certificates do not match their hosts.
-    peer_mismatches: Arc<PeerMismatches>,
+    /// The dialled members whose certificates do not match their hosts.
+    rejected_members: RejectedMembers,
 }
 
 impl Context {
@@ -96,7 +96,7 @@ impl Context {
             current,
             problems,
             own_hosts: Mutex::default(),
-            peer_mismatches: Arc::default(),
+            rejected_members: Arc::default(),
         })
     }
 
@@ -232,19 +232,12 @@ impl Context {
     }
 
     /// Returns the certificates that do not match their hosts: our own, and those of the members
-    /// that we have dialled. The result is empty if `hostnameVerification` is explicitly false.
+    /// that we have dialled. The result is empty if `hostnameVerification` is false.
     pub fn hostname_mismatches(&self) -> Vec<HostnameMismatch> {
-        if !self.options.reports_hostname(Role::Server) {
-            return Vec::new();
-        }
-
-        let mut subjects_by_host = self.peer_mismatches.outgoing();
-        let current = self.current();
+        let mut subjects_by_host = unpoisoned(self.rejected_members.lock()).clone();
+        let leaves = self.verified_leaves();
         for names in unpoisoned(self.own_hosts.lock()).iter() {
-            let roles = Role::ALL.into_iter().filter(|role| self.options.reports_hostname(*role));
-            let mut own_leaves = roles.filter_map(|role| current.own_chains[role as usize].first());
-            let mismatching_leaf = own_leaves.find(|leaf| !matches_any(leaf, names));
-            if let Some(leaf) = mismatching_leaf
+            if let Some((_, leaf)) = leaves.iter().find(|(_, leaf)| !matches_member(leaf, names))
                 && let Some(host) = names.first()
             {
                 subjects_by_host.insert(host.clone(), leaf.subject());
@@ -256,10 +249,29 @@ impl Context {
             .collect()
     }
 
-    /// Returns the open incoming quorum connections that hostname verification would have rejected.
-    /// The result is empty if hostname verification is explicitly disabled.
-    pub fn unverified_peers(&self) -> Vec<UnverifiedPeer> {
-        self.peer_mismatches.incoming()
+    /// Returns our own certificate if members reject its names at each of our addresses.
+    /// `member_hosts` are the hosts of all members.
+    pub fn own_hostname_mismatch(&self, member_hosts: &[String]) -> Option<HostnameMismatch> {
+        let own_hosts = unpoisoned(self.own_hosts.lock()).concat();
+        let host = own_hosts.first()?.clone();
+
+        // On a connection that we open, members also accept any member's host, and our source
+        // address, which depends on routes and NAT.
+        let may_connect =
+            |leaf: &Certificate| leaf.has_address() || matches_member(leaf, member_hosts);
+        let is_accepted = |(role, leaf): &(Role, Certificate)| {
+            matches_member(leaf, &own_hosts) || (*role == Role::Client && may_connect(leaf))
+        };
+        let (_, leaf) = self.verified_leaves().into_iter().find(|own| !is_accepted(own))?;
+        Some(HostnameMismatch { host, subject: leaf.subject() })
+    }
+
+    /// Returns our own certificates whose names the other members verify.
+    fn verified_leaves(&self) -> Vec<(Role, Certificate)> {
+        let Current { own_chains, validators, .. } = &*self.current();
+        let check = SelfCheck { options: &self.options, side: self.side, validators, now: now() };
+        let roles = check.verified_roles().filter(|role| self.options.verifies_hostname(*role));
+        roles.filter_map(|role| Some((role, own_chains[role as usize].first()?.clone()))).collect()
     }
 
     /// The options that the context was made from.
@@ -300,20 +312,21 @@ impl Context {
         self.expect_names(Session::dial(config, host), Role::Server, names)
     }
 
-    /// Tells the session what to do if the certificate of a peer in this role matches none of
-    /// `names`. With hostname verification, the session rejects the peer. Without it, a session
-    /// between members records the mismatch, unless verification is explicitly disabled.
-    fn expect_names(&self, session: Session, peer: Role, names: &[&str]) -> Session {
-        let is_reported = self.options.family == Family::Quorum
-            && self.side != Side::Server
-            && self.options.reports_hostname(peer);
-        let on_mismatch = match peer {
-            _ if self.options.verifies_hostname(peer) => OnMismatch::Reject,
-            _ if !is_reported => return session,
-            Role::Server => OnMismatch::ReportOutgoing(Arc::clone(&self.peer_mismatches)),
-            Role::Client => OnMismatch::ReportIncoming(Arc::clone(&self.peer_mismatches)),
+    /// Makes the session reject a peer in this role whose certificate matches none of `names`,
+    /// unless hostname verification is disabled.
+    fn expect_names(&self, session: Session, role: Role, names: &[&str]) -> Session {
+        if !self.options.verifies_hostname(role) {
+            return session;
+        }
+
+        let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
+        let peer = match role {
+            _ if !is_member => Peer::Other,
+            Role::Server => Peer::DialledMember(Arc::clone(&self.rejected_members)),
+            Role::Client => Peer::AcceptedMember(Arc::clone(&self.rejected_members)),
         };
-        session.with_names(names.iter().map(|&name| name.to_owned()).collect(), on_mismatch)
+        let names = names.iter().map(|&name| name.to_owned()).collect();
+        session.with_hosts(ExpectedHosts { names, peer })
     }
 
     fn current(&self) -> Arc<Current> {
@@ -338,11 +351,7 @@ mod tests {
             _ => None,
         };
         let open = |now| {
-            Context::open_at(
-                Options::read(Family::Client, true, &lookup).unwrap(),
-                Side::Server,
-                now,
-            )
+            Context::open_at(Options::read(Family::Client, &lookup).unwrap(), Side::Server, now)
         };
         let context = open(year(2020, 6)).unwrap();
         let presented = || context.current().own_chains[0][0].subject();

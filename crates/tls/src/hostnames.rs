@@ -1,9 +1,9 @@
-//! Records the quorum peers that hostname verification would have rejected, if it were enabled.
+//! Compares a peer's certificate with the expected hosts, and records the members that fail.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 /// A member's certificate that does not name its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,83 +14,50 @@ pub struct HostnameMismatch {
     pub subject: String,
 }
 
-/// An incoming connection whose certificate named neither a member nor its own address.
-#[derive(Clone, Debug)]
-pub struct UnverifiedPeer {
-    /// The connection's source address.
-    pub address: String,
-    /// The certificate that it presented.
-    pub certificate: Certificate,
+/// Maps the host of each rejected member to the subject of its certificate. Only configured members
+/// are dialled, which limits the size of the map.
+pub(crate) type RejectedMembers = Arc<Mutex<BTreeMap<String, String>>>;
+
+/// The hosts of which a peer's certificate must match one.
+pub(crate) struct ExpectedHosts {
+    pub names: Vec<String>,
+    pub peer: Peer,
 }
 
-/// The mismatches that the sessions of one context have recorded.
-#[derive(Default)]
-pub(crate) struct PeerMismatches {
-    /// Maps each dialled host to the subject of its mismatching certificate. Only configured
-    /// members are dialled, which limits the size of the map.
-    outgoing: Mutex<BTreeMap<String, String>>,
-    /// The peers of incoming connections. Each session holds the strong reference to its entry, so
-    /// the entry expires when the connection is closed.
-    incoming: Mutex<Vec<Weak<UnverifiedPeer>>>,
+/// What is at the other end of a session.
+pub(crate) enum Peer {
+    /// A client, or the server of a client.
+    Other,
+    /// A member that we have dialled under the first name.
+    DialledMember(RejectedMembers),
+    /// A member that has connected to us.
+    AcceptedMember(RejectedMembers),
 }
 
-impl PeerMismatches {
-    pub(crate) fn outgoing(&self) -> BTreeMap<String, String> {
-        unpoisoned(self.outgoing.lock()).clone()
-    }
+impl ExpectedHosts {
+    /// Returns whether the peer is accepted, and records the result for a member.
+    pub(crate) fn admit(&self, certificate: &Certificate) -> bool {
+        let rejected = match &self.peer {
+            Peer::Other => return self.names.iter().any(|name| certificate.matches_host(name)),
+            Peer::DialledMember(rejected) | Peer::AcceptedMember(rejected) => rejected,
+        };
+        let is_match = matches_member(certificate, &self.names);
 
-    pub(crate) fn incoming(&self) -> Vec<UnverifiedPeer> {
-        let incoming = unpoisoned(self.incoming.lock());
-        incoming.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
-    }
-}
-
-/// What a session does if the peer's certificate has none of the expected names.
-pub(crate) enum OnMismatch {
-    /// Fail the handshake.
-    Reject,
-    /// Accept the server, and record the mismatch under the first name: the dialled host.
-    ReportOutgoing(Arc<PeerMismatches>),
-    /// Accept the client, and record the mismatch under the last name: the client's address.
-    ReportIncoming(Arc<PeerMismatches>),
-    /// An incoming mismatch has been recorded. `_peer` keeps the entry alive as long as the
-    /// session.
-    Reported { _peer: Arc<UnverifiedPeer> },
-}
-
-impl OnMismatch {
-    /// Compares the names, records the result, and returns whether the peer is accepted.
-    pub(crate) fn admit(&mut self, peer: &Certificate, names: &[String]) -> bool {
-        let is_match = matches_any(peer, names);
-        match (&*self, names) {
-            (Self::Reject, _) => return is_match,
-            (Self::ReportOutgoing(mismatches), [host, ..]) => {
-                let mut outgoing = unpoisoned(mismatches.outgoing.lock());
-                if is_match {
-                    outgoing.remove(host);
-                } else {
-                    outgoing.insert(host.clone(), peer.subject());
-                }
+        let mut rejected = unpoisoned(rejected.lock());
+        match (&self.peer, self.names.first()) {
+            (Peer::DialledMember(_), Some(host)) if is_match => drop(rejected.remove(host)),
+            (Peer::DialledMember(_), Some(host)) => {
+                rejected.insert(host.clone(), certificate.subject());
             }
-            (Self::ReportIncoming(mismatches), [.., address]) if !is_match => {
-                let peer = Arc::new(UnverifiedPeer {
-                    address: address.clone(),
-                    certificate: peer.clone(),
-                });
-
-                let mut incoming = unpoisoned(mismatches.incoming.lock());
-                incoming.retain(|known| known.strong_count() > 0);
-                incoming.push(Arc::downgrade(&peer));
-                drop(incoming);
-
-                *self = Self::Reported { _peer: peer };
-            }
+            // A member that connects with a corrected certificate may never be dialled again.
+            _ if is_match => rejected.retain(|host, _| !certificate.matches_member_host(host)),
             _ => {}
         }
-        true
+        is_match
     }
 }
 
-pub(crate) fn matches_any(certificate: &Certificate, names: &[String]) -> bool {
-    names.iter().any(|name| certificate.matches_host(name))
+/// Whether the certificate of a member matches one of these hosts.
+pub(crate) fn matches_member(certificate: &Certificate, names: &[String]) -> bool {
+    names.iter().any(|name| certificate.matches_member_host(name))
 }

@@ -36,7 +36,7 @@ mod verify;
 pub use context::{Context, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
-pub use hostnames::{HostnameMismatch, UnverifiedPeer};
+pub use hostnames::HostnameMismatch;
 pub use lifetime::{CredentialKind, Date, ValidityPeriod};
 pub use options::{ClientAuth, Family, Options};
 pub use oxkeeper_keystore::Certificate;

@@ -87,9 +87,6 @@ pub struct Options {
     pub(crate) has_outgoing_tls: bool,
     verifies_server_hostname: bool,
     verifies_client_hostname: bool,
-    /// Indexed by [`Role`]: whether a certificate in that role is reported if it does not match its
-    /// host. This is true unless hostname verification is explicitly disabled.
-    reports_hostnames: [bool; 2],
     detection_timeout_ms: u64,
     remarks: Vec<String>,
 }
@@ -257,13 +254,8 @@ impl RawOptions<'_> {
 impl Options {
     /// Reads the family's options. `lookup` gives an option's text by its full name,
     /// `ssl.keyStore.location`.
-    ///
-    /// `fips_mode` is the option `fips-mode`, whose default is true. In that mode, host names are
-    /// verified between servers only if `hostnameVerification` is explicitly true. ZooKeeper up to
-    /// 3.9.5 does not verify them, so quorum certificates without host names are common.
     pub fn read(
         family: Family,
-        fips_mode: bool,
         lookup: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, OptionError> {
         let raw = RawOptions { prefix: family.prefix(), lookup };
@@ -279,12 +271,7 @@ impl Options {
         }
 
         let client_auth = raw.client_auth()?;
-        let verifies_hostnames =
-            raw.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
-        // The same option is read again with the default true, so that mismatches are reported even
-        // if verification is off only by default.
-        let reports_servers = raw.is_true("hostnameVerification", true)?;
-        let reports_clients = reports_servers && raw.is_true("clientHostnameVerification", true)?;
+        let verifies_hostnames = raw.is_true("hostnameVerification", true)?;
 
         let versions = raw.versions(family, &mut remarks)?;
         let detection_timeout_ms = raw
@@ -306,7 +293,6 @@ impl Options {
             verifies_client_hostname: raw
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
                 && verifies_hostnames,
-            reports_hostnames: [reports_servers, reports_clients],
             has_outgoing_tls: true,
             detection_timeout_ms: detection_timeout_ms.unwrap_or(DEFAULT_DETECTION_TIMEOUT_MS),
             remarks,
@@ -329,6 +315,11 @@ impl Options {
     #[must_use]
     pub fn with_outgoing_tls(self, has_outgoing_tls: bool) -> Self {
         Self { has_outgoing_tls, ..self }
+    }
+
+    /// Whether a server's certificate must name its host.
+    pub fn verifies_server_hostname(&self) -> bool {
+        self.verifies_server_hostname
     }
 
     /// Whether a client's certificate must name its address.
@@ -358,11 +349,6 @@ impl Options {
             Role::Server => self.verifies_server_hostname,
             Role::Client => self.verifies_client_hostname,
         }
-    }
-
-    /// Whether a certificate in this role is reported if it does not name its host.
-    pub(crate) fn reports_hostname(&self, role: Role) -> bool {
-        self.reports_hostnames[role as usize]
     }
 
     /// Returns the key stores of a context, each with the roles that it serves.

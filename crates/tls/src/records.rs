@@ -417,7 +417,7 @@ mod tests {
             "ssl.enabledProtocols" => Some(protocol.to_owned()),
             _ => None,
         };
-        Context::open(Options::read(Family::Client, true, &lookup).unwrap(), side).unwrap()
+        Context::open(Options::read(Family::Client, &lookup).unwrap(), side).unwrap()
     }
 
     /// Both sides of a connection behind its handshake, and what the server has received of later

@@ -11,7 +11,7 @@
 //! | Fails | Fails | Replaced, with a `certificate` warning |
 
 use crate::context::Side;
-use crate::hostnames::matches_any;
+use crate::hostnames::matches_member;
 use crate::options::{ClientAuth, Family, Options, StoreFile};
 use crate::problem::{Problem, RejectedCertificate};
 use crate::refusal::Refusal;
@@ -111,7 +111,7 @@ impl SelfCheck<'_> {
             }
 
             let is_lost =
-                |names: &&Vec<String>| matches_any(active, names) && !matches_any(new, names);
+                |names: &&Vec<String>| matches_member(active, names) && !matches_member(new, names);
             if let Some(names) = own_hosts.iter().find(is_lost) {
                 let error =
                     SessionError::OtherHost { subject: new.subject(), wanted: names.clone() };
@@ -124,7 +124,7 @@ impl SelfCheck<'_> {
     /// Returns the roles in which peers verify our certificate. The client role counts only if we
     /// dial with TLS and peers request a certificate. Outside quorum TLS the result is empty,
     /// because the trust stores of clients are unknown.
-    fn verified_roles(&self) -> impl Iterator<Item = Role> {
+    pub(crate) fn verified_roles(&self) -> impl Iterator<Item = Role> {
         let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
         let is_client =
             self.options.has_outgoing_tls && self.options.client_auth != ClientAuth::None;

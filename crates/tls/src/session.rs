@@ -2,7 +2,7 @@
 //! plaintext and bytes to send.
 
 use crate::detect::{FirstBytes, first_bytes};
-use crate::hostnames::OnMismatch;
+use crate::hostnames::ExpectedHosts;
 use crate::lifetime::{Date, now};
 use crate::records::{Keys, Records};
 use crate::trust::ChainValidator;
@@ -179,8 +179,7 @@ pub struct Session {
     /// Received bytes that cannot be processed until more arrive.
     waiting: Vec<u8>,
     /// The hosts of which the peer's certificate must match one; `None` disables the comparison.
-    names: Option<Vec<String>>,
-    on_mismatch: OnMismatch,
+    hosts: Option<ExpectedHosts>,
     /// Set until a server has answered the client's first message.
     curve_fallback: Option<CurveFallback>,
     /// On a server, the validator of client certificates. `check_peer` asks it whether the validity
@@ -201,8 +200,7 @@ impl Session {
             phase: Phase::Detecting,
             mode,
             waiting: Vec::new(),
-            names: None,
-            on_mismatch: OnMismatch::Reject,
+            hosts: None,
         }
     }
 
@@ -216,13 +214,12 @@ impl Session {
             phase: Phase::Handshake,
             mode: PortMode::Tls,
             waiting: Vec::new(),
-            names: None,
-            on_mismatch: OnMismatch::Reject,
+            hosts: None,
         }
     }
 
-    pub(crate) fn with_names(self, names: Vec<String>, on_mismatch: OnMismatch) -> Self {
-        Self { names: Some(names), on_mismatch, ..self }
+    pub(crate) fn with_hosts(self, hosts: ExpectedHosts) -> Self {
+        Self { hosts: Some(hosts), ..self }
     }
 
     /// Returns the state of the session.
@@ -440,11 +437,11 @@ impl Session {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
 
-        let Some(names) = &self.names else { return Ok(()) };
-        if self.on_mismatch.admit(&peer, names) {
+        let Some(hosts) = &self.hosts else { return Ok(()) };
+        if hosts.admit(&peer) {
             Ok(())
         } else {
-            Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
+            Err(SessionError::OtherHost { subject: peer.subject(), wanted: hosts.names.clone() })
         }
     }
 

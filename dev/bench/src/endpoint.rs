@@ -36,7 +36,7 @@ pub fn client_context(trusted: &Path, key: Option<&Path>) -> io::Result<Arc<Cont
         "ssl.hostnameVerification" => Some("false".to_string()),
         _ => None,
     };
-    let context = Options::read(Family::Client, true, &lookup)
+    let context = Options::read(Family::Client, &lookup)
         .and_then(|options| Context::open(options, Side::Client));
     context
         .map(Arc::new)
@@ -169,11 +169,9 @@ mod tests {
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
                 .map(str::to_string)
         };
-        let server = Context::open(
-            Options::read(Family::Client, true, &lookup).expect("options"),
-            Side::Server,
-        )
-        .expect("stores");
+        let server =
+            Context::open(Options::read(Family::Client, &lookup).expect("options"), Side::Server)
+                .expect("stores");
         let (mut accepted, mut plain) = (server.accept(PortMode::Tls, &[]), Vec::new());
         let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
         let mut dialled =

@@ -27,7 +27,7 @@ pub fn tls(bytes: &[u8]) {
             "ssl.trustStore.location" => Some(format!("{STORES}ca.pem")),
             _ => None,
         };
-        Context::open(Options::read(Family::Client, true, &store).expect("options"), Side::Server)
+        Context::open(Options::read(Family::Client, &store).expect("options"), Side::Server)
             .expect("stores")
     });
     let Some((control, bytes)) = bytes.split_first() else { return };

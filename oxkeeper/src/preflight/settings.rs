@@ -68,23 +68,7 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
                  modifying commands, add oxkeeper.admin.requireAuth=true",
         is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
     },
-    // FIPS mode, which is the default from 3.9.0, disabled the verification until 3.9.6.
-    ChangedDefault { releases: Release(3, 5, 5)..Release(3, 8, 2), ..HOSTNAME_VERIFICATION },
-    ChangedDefault {
-        releases: Release(3, 8, 2)..Release(3, 9, 0),
-        is_configured: |it| is_set(it, "fips-mode") || !skips_hostname_verification(it),
-        ..HOSTNAME_VERIFICATION
-    },
-    HOSTNAME_VERIFICATION,
 ];
-
-const HOSTNAME_VERIFICATION: ChangedDefault = ChangedDefault {
-    releases: Release(3, 9, 6)..Release(u32::MAX, 0, 0),
-    line: "ssl.quorum.hostnameVerification=true",
-    reason: "rejects a peer whose certificate does not name its host, but Oxkeeper by default only \
-             reports it, so any trusted certificate could join the ensemble",
-    is_configured: |config| !skips_hostname_verification(config),
-};
 
 /// Reports the settings that this configuration needs in order to run in an ensemble with this
 /// ZooKeeper build, or to replace it.
@@ -166,14 +150,6 @@ fn options_in_use(config: &ServerConfig) -> impl Iterator<Item = (&'static str, 
     options.filter(|(is_active, ..)| *is_active).map(|(_, name, since)| (name, since))
 }
 
-/// Whether quorum TLS runs without hostname verification only because that is the default.
-fn skips_hostname_verification(config: &ServerConfig) -> bool {
-    let tls = config.ensemble.as_ref().map(|ensemble| ensemble.options.tls);
-    tls.is_some_and(|tls| tls.ssl_quorum || tls.port_unification)
-        && config.security.fips_mode
-        && !is_set(config, "ssl.quorum.hostnameVerification")
-}
-
 /// Whether the operator has chosen a value, in zoo.cfg or with `-D`.
 fn is_set(config: &ServerConfig, option: &str) -> bool {
     config.properties.0.contains_key(&format!("zookeeper.{option}"))
@@ -212,25 +188,6 @@ pub(super) mod tests {
         ] {
             let advice = super::warnings(&config, Build::parse(version).unwrap()).join("\n");
             assert_eq!(!advice.contains("remove quorum.auth"), has_sasl, "{version}: {advice}");
-        }
-    }
-
-    #[test]
-    fn losing_quorum_hostname_verification_is_reported() {
-        for (lines, release, expected) in [
-            ("sslQuorum=true", Release(3, 6, 4), true),
-            ("sslQuorum=true", Release(3, 8, 4), true),
-            ("sslQuorum=true", Release(3, 9, 5), false),
-            ("sslQuorum=true", Release(3, 9, 6), true),
-            ("portUnification=true", Release(3, 10, 0), true),
-            ("", Release(3, 9, 6), false),
-            ("sslQuorum=true\nfips-mode=true", Release(3, 8, 4), false),
-            ("sslQuorum=true\nfips-mode=false", Release(3, 9, 6), false),
-            ("sslQuorum=true\nssl.quorum.hostnameVerification=true", Release(3, 9, 6), false),
-            ("sslQuorum=true\nssl.quorum.hostnameVerification=false", Release(3, 9, 6), false),
-        ] {
-            let advice = warnings(&load(lines), release).concat();
-            assert_eq!(advice.contains("hostnameVerification"), expected, "{lines} for {release}");
         }
     }
 

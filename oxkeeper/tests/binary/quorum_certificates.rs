@@ -132,3 +132,79 @@ fn a_leader_with_a_rejected_certificate_refuses_a_reload_without_client_authenti
 
     expect_refused_reload(&ensemble, leader, "its active quorum certificate is unusable");
 }
+
+const REMEDY: &str = "ssl.quorum.hostnameVerification=false";
+
+/// Writes a member's configuration, with the key store of this host.
+fn configure_host(ensemble: &Ensemble, id: usize, host: &str, option: &str) {
+    let options = format!(
+        "sslQuorum=true\nssl.quorum.keyStore.location=../certs/member-{host}.pem\n\
+         ssl.quorum.trustStore.location=../certs/ca.pem\n{option}"
+    );
+    ensemble.configure(id, 3, &options);
+}
+
+/// Returns an ensemble with certificates for 127.0.0.1 and for two other hosts.
+fn with_hosts() -> Ensemble {
+    let ensemble = Ensemble::new();
+    ensemble.configure(1, 3, "");
+    let arguments = "certs --dir ../certs --member 127.0.0.1 --member shop.test --member 192.0.2.1";
+    assert_eq!(run(&ensemble, 1, arguments).0, 0);
+    ensemble
+}
+
+#[test]
+fn a_member_does_not_start_if_the_others_must_reject_its_names() {
+    let ensemble = with_hosts();
+    let client_store = "ssl.quorum.client.keyStore.location=../certs/member";
+    for (host, option, is_refused) in [
+        ("127.0.0.1", "", false),
+        ("shop.test", "", true),
+        ("shop.test", "fips-mode=false", true),
+        ("shop.test", REMEDY, false),
+        ("shop.test", "ssl.quorum.hostnameVerification=true", false),
+        ("shop.test", "sslQuorum=false\nportUnification=true", false),
+        ("127.0.0.1", &format!("{client_store}-shop.test.pem"), true),
+        ("127.0.0.1", &format!("{client_store}-shop.test.pem\nssl.quorum.clientAuth=none"), false),
+        // This may be the source address that the others see.
+        ("127.0.0.1", &format!("{client_store}-192.0.2.1.pem"), false),
+    ] {
+        configure_host(&ensemble, 1, host, option);
+        let (code, text) = run(&ensemble, 1, "preflight --offline ./zoo.cfg");
+        assert_eq!(code, if is_refused { 2 } else { 0 }, "{host} {option}: {text}");
+        if is_refused {
+            let (code, text) = run(&ensemble, 1, "./zoo.cfg");
+            assert!(code == 2 && text.contains(REMEDY), "{text}");
+        }
+    }
+
+    for own_host in ["0.0.0.0", "unresolved.invalid"] {
+        configure_host(&ensemble, 1, "shop.test", "quorumListenOnAllIPs=true");
+        let file = ensemble.home(1).join("zoo.cfg");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(file, text.replace("server.1=127.0.0.1", &format!("server.1={own_host}")))
+            .unwrap();
+        let (code, text) = run(&ensemble, 1, "preflight --offline ./zoo.cfg");
+        assert_eq!(code, 0, "{own_host}: {text}");
+    }
+}
+
+#[test]
+fn preflight_and_reload_refuse_to_begin_rejecting_a_running_member() {
+    let mut ensemble = with_hosts();
+    for (id, host) in [(1, "127.0.0.1"), (2, "127.0.0.1"), (3, "shop.test")] {
+        configure_host(&ensemble, id, host, REMEDY);
+        ensemble.spawn(id);
+    }
+    await_status(&ensemble, "(3 of 3 in sync)");
+
+    configure_host(&ensemble, 1, "127.0.0.1", "");
+    let (code, text) = run(&ensemble, 1, "preflight --members ./zoo.cfg");
+    let is_problem = |line: &str| line.starts_with("PROBLEM") && line.contains("CN=shop.test");
+    assert!(code == 1 && text.lines().any(is_problem) && text.contains(REMEDY), "{text}");
+
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        let (code, text) = run(&ensemble, 1, &format!("reload --pid {}", ensemble.pid(1)));
+        assert!(code == 1 && text.contains("CN=shop.test") && text.contains(REMEDY), "{text}");
+    }
+}

@@ -94,9 +94,6 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         fsyncs: observations.fsyncs(config, now.mono_ms),
         clock: observations.clock(now),
         certificates: super::certificates::active_certificates(status.is_serving()),
-        unverified_peers: tls::quorum_context()
-            .map(|context| context.unverified_peers())
-            .unwrap_or_default(),
         unenforced_security: config.security.unenforced.clone(),
         sasl_without_jaas: observations.sasl_without_jaas(),
         kerberos_problems: crate::sasl::kerberos_watch::problems(),

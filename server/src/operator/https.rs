@@ -41,7 +41,7 @@ fn open(
     mode: PortMode,
 ) -> Result<TlsPort, Failure> {
     let options = tls::options(config, family)?.with_client_auth(client_auth);
-    // `ssl.quorum.hostnameVerification=true` is meant for members. The certificates of operators
+    // `ssl.quorum.hostnameVerification` is meant for members. The certificates of operators
     // seldom name their addresses.
     let options = if family == Family::Quorum && config.security.fips_mode {
         options.without_client_hostname_verification()

@@ -127,6 +127,13 @@ fn upgrades(service: &Service) {
     service.run_ok(&policy("*"), Effect::None, "forbids a restart");
     service.run_ok(&policy("reload"), Effect::Restart, "forbids a reload");
 
+    // Only the check of the running members finds another member's misnamed certificate.
+    let misnamed_member = "printf '#!/bin/sh\\n[ $# = 0 ] || echo PROBLEM set \
+                           ssl.quorum.hostnameVerification=false\\n' > /usr/share/oxkeeper/preflight; \
+                           mv /run/oxkeeper/started-with /root; dpkg-reconfigure oxkeeper 2>&1; \
+                           mv /root/started-with /run/oxkeeper";
+    service.run_ok(misnamed_member, Effect::None, "the next restart will fail too");
+
     let killed_preflight = "printf '#!/bin/sh\\nexit 137\\n' > /usr/share/oxkeeper/preflight; \
                             mv /run/oxkeeper/started-with /root; dpkg-reconfigure oxkeeper 2>&1; \
                             mv /root/started-with /run/oxkeeper";

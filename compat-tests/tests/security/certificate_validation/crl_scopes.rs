@@ -18,7 +18,7 @@ fn open(side: Side, keys: &str, trust: &str, crls: Option<&str>) -> Context {
         "ssl.hostnameVerification" => Some("false".to_owned()),
         _ => None,
     };
-    Context::open(tls::Options::read(Family::Client, true, &lookup).unwrap(), side).unwrap()
+    Context::open(tls::Options::read(Family::Client, &lookup).unwrap(), side).unwrap()
 }
 
 /// Checks the verdict of a server with these CRLs on a peer with this key store.

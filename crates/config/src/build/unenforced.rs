@@ -110,15 +110,6 @@ impl Loader {
             option if mandatory_auth_options.contains(&option) => {
                 config.security.enforced_schemes.is_none()
             }
-            // The check of connecting servers also depends on `ssl.quorum.hostnameVerification`, so
-            // it is not enforced while that option is left at its lenient default.
-            option
-                if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
-                    && has_quorum_tls
-                    && self.is_unchecked_by_default(config) =>
-            {
-                true
-            }
             option => !requested.is_enforced_by(self.values.get(option)),
         };
 
@@ -146,13 +137,9 @@ impl Loader {
             .cloned()
             .collect();
 
-        // Most unenforced settings caused a warning when their key was read. These two kinds did
+        // Most unenforced settings caused a warning when their key was read. Those for a JVM did
         // not, so they get one now, as do the settings from the environment.
-        let is_unreported = |requested: &&SecuritySetting| {
-            requested.is_for_jvm()
-                || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
-        };
-        for requested in unenforced.iter().filter(is_unreported).chain(&from_environment) {
+        for requested in unenforced.iter().filter(|it| it.is_for_jvm()).chain(&from_environment) {
             self.warn(format!("{}: {}", requested.description(), requested.remedy()));
         }
         unenforced.extend(from_environment);
@@ -177,12 +164,5 @@ impl Loader {
             .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
         is_valid
             && (option != requested.option || !requested.is_enforced_by(self.values.get(option)))
-    }
-
-    /// Returns whether members accept a certificate that does not match the peer's host, only
-    /// because `ssl.quorum.hostnameVerification` is not set. That is the behaviour while
-    /// `fips-mode` is true.
-    fn is_unchecked_by_default(&self, config: &ServerConfig) -> bool {
-        config.security.fips_mode && !self.has_value(rows::QUORUM_HOSTNAME_VERIFICATION)
     }
 }

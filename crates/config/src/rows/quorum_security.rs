@@ -162,21 +162,21 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// A server's certificate must contain its host name or address. If this option is unset and
-    /// `fips-mode` is true, a certificate that does not is accepted and reported.
-    "ssl.quorum.hostnameVerification" as QUORUM_HOSTNAME_VERIFICATION: bool => {
+    /// A server's certificate must contain its host name or address. If this option is unset, a
+    /// member whose own certificate does not, exits at startup.
+    "ssl.quorum.hostnameVerification" => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: True,
         status: Supported(ByTls),
     }
 
     /// Applies host name verification to servers that connect, too.
-    "ssl.quorum.clientHostnameVerification" as QUORUM_CLIENT_HOSTNAME_VERIFICATION: bool => {
+    "ssl.quorum.clientHostnameVerification" => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: True,
         status: Supported(ByTls),
     }
 
-    /// With `false`, host names are verified between servers even if
-    /// `ssl.quorum.hostnameVerification` is unset.
+    /// An explicit `true` forbids DIGEST-MD5 between servers. With `false`, the certificate of an
+    /// AdminServer client must contain its IP address.
     "fips-mode" => {
         scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.security.fips_mode = v.bool())),

@@ -64,7 +64,7 @@ fn start_server() -> SocketAddr {
         values.iter().find(|(known, _)| *known == name).map(|(_, file)| format!("{STORES}{file}"))
     };
     let context =
-        Context::open(Options::read(Family::Client, true, &lookup).expect("options"), Side::Server)
+        Context::open(Options::read(Family::Client, &lookup).expect("options"), Side::Server)
             .expect("stores");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");

@@ -26,7 +26,6 @@ pub(super) mod security;
 pub(super) mod server_lines;
 mod stalls;
 pub(super) mod unserved_ports;
-mod unverified_peers;
 mod versions;
 
 use super::facts::Facts;

@@ -9,7 +9,7 @@ use super::{
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::wire::request::Now;
-use oxkeeper_tls::{HostnameMismatch, UnverifiedPeer};
+use oxkeeper_tls::HostnameMismatch;
 use oxkeeper_zab::{
     Config, DigestDispute, JoiningServer, LearnerView, Role, Sid, SyncFailures, Waiting,
 };
@@ -124,8 +124,6 @@ pub struct Facts {
     pub certificates: Vec<CertificateStatus>,
     /// The certificates of members that do not name their hosts.
     pub hostname_mismatches: Vec<HostnameMismatch>,
-    /// Incoming quorum connections that hostname verification would have rejected.
-    pub unverified_peers: Vec<UnverifiedPeer>,
     /// Security settings that are configured but not enforced.
     pub unenforced_security: Vec<SecuritySetting>,
     /// SASL authentications that failed because the provider has no JAAS section.

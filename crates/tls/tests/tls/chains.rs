@@ -23,7 +23,7 @@ fn handshake(name: &str, ca: &str) -> [Result<(), String>; 2] {
     let trusting = [defaults[0], ("ssl.trustStore.location", ca.as_str())];
     let try_to = |accepts: &[(&str, &str)], dials: &[(&str, &str)]| {
         let context = |side, values| {
-            Context::open(options(Family::Client, true, &stores(values)).unwrap(), side)
+            Context::open(options(Family::Client, &stores(values)).unwrap(), side)
                 .map_err(|e| e.to_string())
         };
         let (mut accepted, mut dialled) = (

@@ -61,19 +61,15 @@ pub(crate) fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 /// The last value of an option counts.
-pub(crate) fn options(
-    family: Family,
-    fips_mode: bool,
-    values: &[(String, String)],
-) -> Result<Options, OptionError> {
+pub(crate) fn options(family: Family, values: &[(String, String)]) -> Result<Options, OptionError> {
     let lookup = |name: &str| {
         values.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.clone())
     };
-    Options::read(family, fips_mode, &lookup)
+    Options::read(family, &lookup)
 }
 
 pub(crate) fn context(family: Family, side: Side, values: &[(&str, &str)]) -> Context {
-    let options = options(family, true, &stores(values)).unwrap_or_else(|error| panic!("{error}"));
+    let options = options(family, &stores(values)).unwrap_or_else(|error| panic!("{error}"));
     Context::open(options, side).unwrap_or_else(|error| panic!("{error}"))
 }
 

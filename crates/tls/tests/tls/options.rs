@@ -8,8 +8,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 fn open(values: &[(&str, &str)], side: Side) -> Result<Context, String> {
-    let options =
-        options(Family::Client, true, &stores(values)).map_err(|error| error.to_string())?;
+    let options = options(Family::Client, &stores(values)).map_err(|error| error.to_string())?;
     Context::open(options, side).map_err(|error| error.to_string())
 }
 
@@ -138,7 +137,7 @@ fn invalid_option_errors_include_a_remedy() {
 #[test]
 fn metrics_port_needs_no_trust_store_by_default() {
     let key = stores(&[("metricsProvider.ssl.keyStore.location", "server.pem")]);
-    let options = options(Family::Metrics, true, &key).unwrap();
+    let options = options(Family::Metrics, &key).unwrap();
     assert!(
         Context::open(options.clone().with_client_auth(ClientAuth::Want), Side::Server).is_ok()
     );
@@ -225,7 +224,7 @@ fn ignored_settings_produce_warnings() {
 fn debug_output_hides_passwords() {
     let values =
         stores(&[("ssl.keyStore.location", "server.pem"), ("ssl.keyStore.password", "hunter2")]);
-    let shown = format!("{:?}", options(Family::Client, true, &values).unwrap());
+    let shown = format!("{:?}", options(Family::Client, &values).unwrap());
     assert!(shown.contains("server.pem") && !shown.contains("hunter2"), "{shown}");
 }
 

@@ -1,4 +1,4 @@
-//! Quorum TLS: verification of a member's own certificates, per-role stores and unverified peers.
+//! Quorum TLS: verification of a member's own certificates, per-role stores and host names.
 
 use crate::common::issued::{Files, TestCertificate};
 use crate::common::{exchange, handshake};
@@ -19,7 +19,7 @@ fn options(files: &Files, family: Family, more: &[(&str, &str)]) -> Options {
         let is_file = name.ends_with(".location");
         Some(if is_file { files.path(value).display().to_string() } else { value.to_owned() })
     };
-    Options::read(family, true, &lookup).unwrap()
+    Options::read(family, &lookup).unwrap()
 }
 
 fn member(files: &Files, more: &[(&str, &str)]) -> Context {
@@ -99,7 +99,11 @@ fn renewal_needs_only_what_peers_verify() {
             store_for(&ca, ServerAuth),
         ),
         (quorum.clone().with_outgoing_tls(false), Side::Both, store_for(&ca, ServerAuth)),
-        (quorum.clone(), Side::Both, store_for_other_host(&ca)),
+        (
+            options(&files, Family::Quorum, &[("hostnameVerification", "false")]),
+            Side::Both,
+            store_for_other_host(&ca),
+        ),
         (quorum, Side::Server, foreign.clone()),
         (options(&files, Family::Client, &[]), Side::Server, foreign),
     ] {
@@ -322,20 +326,17 @@ fn each_role_uses_its_own_stores() {
 }
 
 #[test]
-fn incoming_peer_without_a_member_name_is_reported_while_connected() {
+fn incoming_peer_without_a_member_name_is_rejected() {
     let files = files_of(&TestCertificate::ca("root", None));
-    for (option, host, expected) in [
-        (None, "zk.test", Some("192.0.2.1")),
-        (None, "localhost", None),
-        (Some(("hostnameVerification", "false")), "zk.test", None),
-        (Some(("clientHostnameVerification", "false")), "zk.test", None),
+    for (option, host, is_accepted) in [
+        (None, "zk.test", false),
+        (None, "localhost", true),
+        (Some(("hostnameVerification", "false")), "zk.test", true),
+        (Some(("clientHostnameVerification", "false")), "zk.test", true),
     ] {
         let context = member(&files, option.as_slice());
         let mut accepted = context.accept(PortMode::Tls, &[host, "192.0.2.1"]);
-        exchange(&mut accepted, &mut context.dial(&["localhost"]), 4096).unwrap();
-        assert_eq!(context.unverified_peers().first().map(|peer| &*peer.address), expected);
-
-        drop(accepted);
-        assert!(context.unverified_peers().is_empty());
+        let outcome = exchange(&mut accepted, &mut context.dial(&["localhost"]), 4096);
+        assert_eq!(outcome.is_ok(), is_accepted, "{option:?} {host}");
     }
 }

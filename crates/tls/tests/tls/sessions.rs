@@ -170,27 +170,21 @@ fn hostname_verification_ignores_reverse_dns() {
     }
 }
 
-/// With `fips-mode`, which is the default, names between servers are checked only on request.
-/// Otherwise a wrong one is reported.
 #[test]
-fn quorum_hostnames_are_verified_if_enabled_or_without_fips_mode() {
-    for (fips_mode, option, host, is_taken, is_reported) in [
-        (true, "", "10.0.0.1", true, true),
-        (true, "", "127.0.0.1", true, false),
-        (true, "false", "10.0.0.1", true, false),
-        (true, "true", "10.0.0.1", false, false),
-        (true, "true", "127.0.0.1", true, false),
-        (false, "", "10.0.0.1", false, false),
-        (false, "", "127.0.0.1", true, false),
+fn quorum_hostnames_are_verified_and_reported_unless_disabled() {
+    for (option, host, is_taken, is_reported) in [
+        ("", "10.0.0.1", false, true),
+        ("", "127.0.0.1", true, false),
+        ("false", "10.0.0.1", true, false),
+        ("true", "10.0.0.1", false, true),
+        ("true", "127.0.0.1", true, false),
     ] {
         let (key, trust) = (
             ("ssl.quorum.keyStore.location", "server.pem"),
             ("ssl.quorum.trustStore.location", "ca.pem"),
         );
         let values = stores(&[key, trust, ("ssl.quorum.hostnameVerification", option)]);
-        let context =
-            Context::open(options(Family::Quorum, fips_mode, &values).unwrap(), Side::Both)
-                .unwrap();
+        let context = Context::open(options(Family::Quorum, &values).unwrap(), Side::Both).unwrap();
         let result = exchange(
             &mut context.accept(PortMode::Tls, &["localhost"]),
             &mut context.dial(&[host]),
@@ -199,7 +193,7 @@ fn quorum_hostnames_are_verified_if_enabled_or_without_fips_mode() {
         assert_eq!(
             (result.is_ok(), !context.hostname_mismatches().is_empty()),
             (is_taken, is_reported),
-            "{fips_mode} {option} {host}"
+            "{option} {host}"
         );
     }
 }

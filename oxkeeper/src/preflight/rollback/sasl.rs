@@ -32,15 +32,9 @@ pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
         && rollback.version >= V3_9
         && rollback.release.is_none_or(|release| release >= FIRST_WITHOUT_DIGEST);
     if refuses_digest && uses_digest(rollback, &jaas) {
-        let mut reason = format!(
+        reasons.push(format!(
             "refuses DIGEST-MD5 in FIPS mode, from {FIRST_WITHOUT_DIGEST} on: set fips-mode=false"
-        );
-        let has_quorum_tls = config.ensemble.as_ref().is_some_and(|it| it.options.tls.ssl_quorum);
-        if has_quorum_tls && rollback.get("ssl.quorum.hostnameVerification").is_none() {
-            reason += ". That also enforces hostname verification between the members, so resolve \
-                       any warning about their certificates first";
-        }
-        reasons.push(reason);
+        ));
     }
     reasons
 }

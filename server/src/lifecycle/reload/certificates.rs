@@ -1,9 +1,11 @@
-//! Refuses a reload that would replace a working quorum certificate with one that peers reject.
+//! Refuses a reload that would replace a working quorum certificate with one that peers reject,
+//! or that would begin to reject the certificates of other members.
 //!
 //! The active certificate may exist only in the running server's memory, so the pre-reload check
 //! gets its chain as input.
 
 use super::handoff;
+use crate::peers::handshake::hostname_probe;
 use crate::peers::handshake::security::LinkTls;
 use crate::tls::{self, Certificate};
 use oxkeeper_config::ServerConfig;
@@ -17,15 +19,27 @@ pub(super) fn active_chains() -> Value {
     json!(tls::quorum_context().map(|context| context.chains().map(encode)))
 }
 
-/// Verifies the configured certificates against the result of [`active_chains`]. Releases up to
-/// 0.4.0 send none.
-pub(super) fn check(config: &ServerConfig, active: &Value) -> Result<(), String> {
+/// Whether the running server rejects members whose certificates do not name their hosts.
+pub(super) fn verifies_hostnames(config: &ServerConfig) -> bool {
+    config.ensemble.as_ref().is_some_and(|ensemble| ensemble.options.tls.ssl_quorum)
+        && tls::quorum_context().is_some_and(|it| it.options().verifies_server_hostname())
+}
+
+/// Verifies the configured certificates against the results of [`active_chains`] and
+/// [`verifies_hostnames`]. Releases up to 0.4.0 send no chains.
+pub(super) fn check(
+    config: &ServerConfig,
+    active: &Value,
+    was_verifying: bool,
+) -> Result<(), String> {
     let Some(ensemble) = &config.ensemble else { return Ok(()) };
-    if active.is_null() {
-        return Ok(());
-    }
     let tls = LinkTls::open(config, ensemble.options.tls).map_err(|failure| failure.message)?;
     let Some(tls) = tls else { return Ok(()) };
+
+    // A member that is rejected already is no reason to refuse the reload.
+    if !was_verifying && let Some(mismatch) = hostname_probe::find_mismatches(config, &tls).pop() {
+        return Err(mismatch);
+    }
 
     let decode = |text: &Value| Certificate::from_der(&handoff::from_base64(text)?).ok();
     // `active` is an array with one certificate chain for each TLS role, in the order of

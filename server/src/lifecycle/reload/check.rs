@@ -63,6 +63,7 @@ pub(super) fn build_input(
         "ports": bound_ports.collect::<Vec<_>>(),
         "election_ports": election,
         "quorum_chains": certificates::active_chains(),
+        "verifies_hostnames": certificates::verifies_hostnames(config),
     })
 }
 
@@ -294,7 +295,8 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
             Finding::Warning(_) | Finding::Passed(_) => {}
         }
     }
-    certificates::check(config, &check_input["quorum_chains"])?;
+    let was_verifying = check_input["verifies_hostnames"] == true;
+    certificates::check(config, &check_input["quorum_chains"], was_verifying)?;
 
     check_ports(config, check_input, bound_ports, needs_admin)?;
     ensemble::check_leader(config, &check_input["leader"])

@@ -3,7 +3,7 @@
 use super::sasl::QuorumSasl;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ensemble::LinkTlsOptions;
-use oxkeeper_config::{Failure, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl LinkTls {
         let tls_options =
             tls::options(config, Family::Quorum)?.with_outgoing_tls(options.ssl_quorum);
         let context = tls::open(tls_options, Side::Both)?;
-        check_own_hostnames(config, &context);
+        check_own_hostnames(config, &context)?;
 
         let detection_timeout = Duration::from_millis(context.options().detection_timeout_ms());
         let mode = if options.port_unification { PortMode::Either } else { PortMode::Tls };
@@ -86,19 +86,48 @@ impl LinkTls {
     }
 }
 
+/// Whether the operator has left `ssl.quorum.hostnameVerification` unset.
+pub(super) fn is_verified_by_default(config: &ServerConfig) -> bool {
+    !config.security.tls.0.contains_key("ssl.quorum.hostnameVerification")
+}
+
 /// Tells the context the names under which the others dial this member, and warns if its
 /// certificate lacks them.
-fn check_own_hostnames(config: &ServerConfig, context: &Context) {
-    // Skip wildcard addresses, which do not reveal the name by which the other members dial this
-    // one. If the certificate lacks that name, the other members report it.
-    let own_addresses = config.ensemble.iter().flat_map(|ensemble| ensemble.own_addresses());
-    for own in own_addresses.filter(|own| !own.is_wildcard()) {
+///
+/// # Errors
+/// The others would reject this member, and `ssl.quorum.hostnameVerification` is unset. A rollout
+/// then stops at its first member, instead of continuing until the quorum is lost.
+fn check_own_hostnames(config: &ServerConfig, context: &Context) -> Result<(), Failure> {
+    let Some(ensemble) = &config.ensemble else { return Ok(()) };
+
+    // With `portUnification` alone, the members connect without TLS.
+    let mut is_mismatch_fatal = ensemble.options.tls.ssl_quorum && is_verified_by_default(config);
+    for own in ensemble.own_addresses() {
+        // A wildcard address does not reveal the name by which the other members dial this one. If
+        // the certificate lacks that name, they report it.
+        if own.is_wildcard() {
+            is_mismatch_fatal = false;
+            continue;
+        }
+
         let resolved = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten();
-        let addresses = resolved.map(|address| address.ip().to_string());
-        context.set_local_hostnames([own.host.clone()].into_iter().chain(addresses).collect());
+        let addresses: Vec<String> = resolved.map(|address| address.ip().to_string()).collect();
+        // The certificate may have the address of a name that does not resolve yet.
+        is_mismatch_fatal &= !addresses.is_empty();
+        context.set_local_hostnames([vec![own.host.clone()], addresses].concat());
+    }
+
+    if is_mismatch_fatal && let Some(mismatch) = context.own_hostname_mismatch(&ensemble.hosts()) {
+        let message = format!(
+            "{}: {HOSTNAME_REMEDY}. If the others dial this member under a name that the \
+             certificate has, set that option to true",
+            hostname_mismatch_text(&mismatch)
+        );
+        return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
     }
 
     for mismatch in &context.hostname_mismatches() {
         log::warn!("{}: {}", hostname_mismatch_text(mismatch), HOSTNAME_REMEDY);
     }
+    Ok(())
 }

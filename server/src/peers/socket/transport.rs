@@ -246,8 +246,7 @@ mod tests {
             _ => None,
         };
         let context =
-            Context::open(Options::read(Family::Quorum, true, &option).unwrap(), Side::Both)
-                .unwrap();
+            Context::open(Options::read(Family::Quorum, &option).unwrap(), Side::Both).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), -1).unwrap();
         let client = Transport::connect(listener.local_address().unwrap()).unwrap();
         let server = loop {

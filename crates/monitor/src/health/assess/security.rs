@@ -1,15 +1,14 @@
 //! Health checks for authentication and TLS.
 
-use super::{DraftFinding, unverified_peers};
+use super::DraftFinding;
 use crate::health::certificates::check_certificates;
 use crate::health::{EnsembleFacts, Facts, Kind, Severity};
 use oxkeeper_tls::HostnameMismatch;
 
 /// What to do about a member's certificate that does not name its host.
-pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
-                                   3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
-                                   To accept any trusted certificate instead, set \
-                                   ssl.quorum.hostnameVerification=false";
+pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltName. To accept any \
+                                   trusted certificate instead, set \
+                                   ssl.quorum.hostnameVerification=false on all members";
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
@@ -40,7 +39,6 @@ pub(super) fn findings(facts: &Facts) -> Vec<DraftFinding> {
             drafts.extend(hostname_mismatch(mismatch, ensemble));
         }
     }
-    drafts.extend(unverified_peers::finding(facts));
 
     for setting in &facts.unenforced_security {
         drafts.push(DraftFinding::new(

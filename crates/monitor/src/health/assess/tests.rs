@@ -56,7 +56,6 @@ pub(super) fn standalone_facts() -> Facts {
         clock: ClockFacts::default(),
         certificates: Vec::new(),
         hostname_mismatches: Vec::new(),
-        unverified_peers: Vec::new(),
         unenforced_security: Vec::new(),
         sasl_without_jaas: 0,
         kerberos_problems: Vec::new(),

@@ -182,7 +182,7 @@ impl Files {
     /// `more` has options and the names of their files.
     pub(crate) fn options(&self, more: &[(&str, &str)]) -> Result<Options, OptionError> {
         let defaults = [("ssl.keyStore.location", "key"), ("ssl.trustStore.location", "trust")];
-        Options::read(Family::Client, true, &|name| {
+        Options::read(Family::Client, &|name| {
             let (_, file) = more.iter().chain(&defaults).find(|(option, _)| *option == name)?;
             Some(self.path(file).display().to_string())
         })

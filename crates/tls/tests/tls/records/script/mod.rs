@@ -50,7 +50,7 @@ impl Fixture {
             "ssl.clientAuth" => Some("none".to_owned()),
             _ => None,
         };
-        let options = Options::read(Family::Client, true, &lookup).expect("options");
+        let options = Options::read(Family::Client, &lookup).expect("options");
         let server = Context::open(options, Side::Server).expect("stores");
 
         let mut roots = RootCertStore::empty();

@@ -1,0 +1,110 @@
+//! Finds the running members whose certificates do not name their hosts, before this server begins
+//! to reject them.
+
+use super::probe::open_socket;
+use super::security::{LinkTls, is_verified_by_default};
+use crate::peers::timers::TLS_PROBE_TIMEOUT;
+use crate::tls::{HostnameMismatch, Phase, SessionError};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
+use oxkeeper_zab::{HostPort, Member};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::thread;
+use std::time::Instant;
+
+/// The result of a handshake that has got as far as the certificate's names.
+enum Names {
+    Accepted,
+    Rejected(HostnameMismatch),
+}
+
+/// Makes a TLS handshake with each other member, in parallel, which may take seconds. Returns a
+/// message for each member that is rejected for its names. A member that is down passes.
+pub fn find_mismatches(config: &ServerConfig, tls: &LinkTls) -> Vec<String> {
+    let Some(ensemble) = &config.ensemble else { return Vec::new() };
+    if !tls.is_used_outbound || !tls.context.options().verifies_server_hostname() {
+        return Vec::new();
+    }
+
+    let (active, _proposed) = ensemble.dialable_configs();
+    let mismatches: Vec<HostnameMismatch> = thread::scope(|scope| {
+        let mut probes = Vec::new();
+        for (_, member) in active.members.iter().filter(|(sid, _)| **sid != ensemble.my_id) {
+            probes.extend(thread::Builder::new().spawn_scoped(scope, || mismatch(member, tls)));
+        }
+        probes.into_iter().filter_map(|probe| probe.join().ok()?).collect()
+    });
+
+    let mut messages: Vec<String> = mismatches
+        .iter()
+        .map(|it| format!("{}: {HOSTNAME_REMEDY}", hostname_mismatch_text(it)))
+        .collect();
+    if messages.is_empty() && is_verified_by_default(config) && has_unnamed_peer(config) {
+        messages.push(
+            "a peer of the running server has a certificate that names no member (see \
+             certificate-host in `oxkeeper status`): reissue it, or set \
+             ssl.quorum.hostnameVerification=false on all members. To reject that peer, set the \
+             option to true"
+                .to_owned(),
+        );
+    }
+    messages
+}
+
+/// Asks the running server about its incoming connections. No probe shows the certificate of an
+/// unlisted observer, or that of a `client.keyStore`, but Oxkeeper 0.8.0 reports them.
+fn has_unnamed_peer(config: &ServerConfig) -> bool {
+    let mut address = config.client_address();
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+
+    let mut health = String::new();
+    let _ = TcpStream::connect_timeout(&address, TLS_PROBE_TIMEOUT).and_then(|mut socket| {
+        socket.set_read_timeout(Some(TLS_PROBE_TIMEOUT))?;
+        socket.write_all(b"hlth")?;
+        socket.read_to_string(&mut health)
+    });
+    health.contains("a certificate that names no member")
+}
+
+/// Returns `None` if one of the member's addresses is accepted, because one is enough to connect.
+fn mismatch(member: &Member, tls: &LinkTls) -> Option<HostnameMismatch> {
+    let mut found = None;
+    for address in &member.addresses {
+        match handshake(&address.election(), tls) {
+            Some(Names::Accepted) => return None,
+            Some(Names::Rejected(mismatch)) => found = Some(mismatch),
+            None => {}
+        }
+    }
+    found
+}
+
+/// Returns `None` if the port is unreachable, or the handshake fails for another reason.
+fn handshake(to: &HostPort, tls: &LinkTls) -> Option<Names> {
+    let mut socket = open_socket(to).ok()?;
+    let mut session = tls.dial(&to.host, socket.peer_addr().ok()?.ip());
+    let deadline = Instant::now() + TLS_PROBE_TIMEOUT;
+
+    let mut received = [0; 4096];
+    let mut count = 0;
+    loop {
+        let mut unsent = Vec::new();
+        let outcome = session.receive(&mut received[..count], &mut Vec::new(), &mut unsent);
+        // A failed write shows in the next read.
+        let _ = socket.write_all(&unsent);
+        match outcome {
+            Ok(Phase::Open | Phase::Ended) => return Some(Names::Accepted),
+            Ok(_) => {}
+            Err(SessionError::OtherHost { subject, .. }) => {
+                return Some(Names::Rejected(HostnameMismatch { host: to.host.clone(), subject }));
+            }
+            Err(_) => return None,
+        }
+
+        socket.set_read_timeout(Some(deadline.checked_duration_since(Instant::now())?)).ok()?;
+        count = socket.read(&mut received).ok().filter(|count| *count > 0)?;
+    }
+}
