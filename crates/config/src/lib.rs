@@ -66,6 +66,7 @@ use crate::four_letter::Whitelist;
 use oxkeeper_net::AddressOrder;
 use oxkeeper_replica::limits::multi_read::MultiReadLimits;
 use oxkeeper_replica::limits::rates::Rule;
+use oxkeeper_store::{Disk as _, RealDisk};
 use rustix::fs::Access;
 
 /// What the log, `preflight` and the health checks say while `db.autocreate` is true.
@@ -126,7 +127,7 @@ pub struct EffectiveProperties(pub BTreeMap<String, String>);
 
 impl EffectiveProperties {
     /// Returns names and values, secrets as `***`.
-    pub fn iter_masked(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn iter_masked(&self) -> impl Iterator<Item = (&str, std::borrow::Cow<'_, str>)> {
         self.0.iter().map(|(key, value)| (mask_key(key, value), mask_value(key, value)))
     }
 }
@@ -215,6 +216,8 @@ pub struct ClientOptions {
     pub client_port: u16,
     /// clientPortAddress; `None` means all addresses.
     pub client_port_address: Option<IpAddr>,
+    /// Whether the client port also listens on `::1`, as it does without a configuration.
+    pub adds_ipv6_loopback: bool,
     /// The IPv6 scope id of the zone in clientPortAddress (`fe80::1%eth0`); 0 without a zone.
     pub client_port_zone: u32,
     /// clientPortListenBacklog; -1 if not set.
@@ -543,7 +546,7 @@ impl ServerConfig {
     pub fn prepare_directories(&self) -> Result<(), Failure> {
         for (option, directory) in self.named_directories() {
             if self.storage.data_dir_autocreate && !directory.exists() {
-                std::fs::create_dir_all(&directory).map_err(|error| {
+                RealDisk.create_directories(&directory).map_err(|error| {
                     unusable(&format!("cannot create {} ({option}): {error}", directory.display()))
                 })?;
             }

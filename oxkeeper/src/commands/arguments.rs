@@ -86,7 +86,7 @@ pub(super) fn server(command: Command) -> Command {
                 .help("zoo.cfg, or port and data directory"),
         )
         .after_help(
-            "Without arguments, runs a standalone server on port 2181 with its data in ./data, \
+            "Without arguments, runs a standalone server on localhost:2181 with its data in ./data, \
              unless the installed zoo.cfg makes this host an ensemble member on that port; it \
              looks in conf beside the binary's directory, and in /etc/zookeeper/conf. \
              -Dkey=value sets an option that is not in zoo.cfg; SERVER_JVMFLAGS and JVMFLAGS may \
@@ -413,8 +413,8 @@ pub(super) fn backup(command: Command) -> Command {
              delete one, the exit code is 1.\n\n--once verifies the newest snapshot and the logs \
              after it, and may need memory for the whole tree. Only `restore --check` verifies \
              older states and every digest. Corrupt files are named on standard error. If a \
-             server's log is corrupt, the backup continues from its next snapshot.\n\nOther users \
-             can read a copy only if they can read all source files. To give a group access, set \
+             server's log is corrupt, the backup continues from its next snapshot.\n\nOnly a copy's \
+             owner can read it, and its group if that can read all source files. To give a group access, set \
              the target directory's group to the source's, with the setgid bit.",
         )
 }
