@@ -7,6 +7,7 @@ use ca::{CertificateAuthority, CertificateSubject, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_java_text::bounded;
 use oxkeeper_java_text::properties::escape_value;
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -201,7 +202,7 @@ fn file_names(subject: &CertificateSubject) -> (String, String) {
 fn open_ca(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
     let file = directory.join(CA_FILE);
     let key_file = directory.join(CA_KEY_FILE);
-    let read = |path: &Path| match fs::read(path) {
+    let read = |path: &Path| match bounded::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Failure::of_file(path, &error)),

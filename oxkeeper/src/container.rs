@@ -17,6 +17,7 @@ use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::Frontend;
 use oxkeeper_config::environment;
 use oxkeeper_driver::Properties;
+use oxkeeper_java_text::bounded;
 use oxkeeper_monitor::version;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,7 @@ fn variable_or_file(name: &str) -> Option<String> {
         if name.starts_with("ZOO_") { of_process(&format!("{name}{FILE_SUFFIX}")) } else { None };
     let Some(file) = file else { return of_process(name) };
 
-    match fs::read_to_string(&file) {
+    match bounded::read_to_string(&file) {
         Ok(value) => {
             Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
         }
@@ -125,7 +126,7 @@ const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 /// contains `section`, or if the JVM flag variables already name a JAAS file.
 fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
-        |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
+        |file: &PathBuf| bounded::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [default_file, fallback_file] = jaas_files(variable);
     let files = [
         Some(fallback_file).filter(|_| security_settings::requires_client_sasl(variable)),
@@ -176,7 +177,7 @@ fn sourced_variables(
     let mut set = BTreeMap::new();
     for name in ["zookeeper-env.sh", "java.env"] {
         let file = zoo_cfg.with_file_name(name);
-        let text = match fs::read_to_string(&file) {
+        let text = match bounded::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(Failure::of_file(&file, &error)),

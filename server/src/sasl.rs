@@ -17,7 +17,7 @@ use oxkeeper_auth::{
     MechanismFactory, Sasl, SchemeOptions, SessionSecret,
 };
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
-use oxkeeper_java_text::system;
+use oxkeeper_java_text::{bounded, system};
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
 use oxkeeper_sasl::{
@@ -142,7 +142,7 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
         invalid_option(&format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
     };
 
-    let secret = std::fs::read(path).map_err(|error| {
+    let secret = bounded::read(path).map_err(|error| {
         invalid_option(&unreadable("oxkeeper.session.secretFile", path, &error))
     })?;
     let secret =
@@ -216,7 +216,7 @@ pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
 /// # Errors
 /// The file cannot be read. The text shows no password.
 pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
-    let bytes = std::fs::read(path).map_err(|error| {
+    let bytes = bounded::read(path).map_err(|error| {
         if path.to_string_lossy().contains("://") || path.to_string_lossy().starts_with("jar:") {
             format!(
                 "{JAAS_FILE}={}: only file: URLs are supported; specify a local file",
@@ -247,7 +247,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     // a running server, which works from that copy even if the file has become unreadable.
     let file = config.properties.0.get(OPTION).filter(|file| !kerberos_watch::has_copy_of(file));
     let Some(path) = file.map(Path::new) else { return Ok(()) };
-    match std::fs::read(path) {
+    match bounded::read(path) {
         Err(error) if !kerberos_settings(config).has_realm_and_kdc() => {
             Err(invalid_option(&unreadable(OPTION, path, &error)))
         }

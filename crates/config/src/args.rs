@@ -5,13 +5,12 @@
 //! `java.env`, in which ZooKeeper's scripts find variables with JVM flags. The server does not
 //! apply these files; it only reports the settings in them that it has not received.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use log::Level;
-use oxkeeper_java_text::jvm;
 use oxkeeper_java_text::properties::is_utf16;
+use oxkeeper_java_text::{bounded, jvm};
 
 use super::security_settings::{self, SecuritySetting};
 use super::table::{self, Status};
@@ -165,7 +164,8 @@ impl Request {
         for name in SCRIPT_ENV_FILES.iter().chain([&PACKAGE_ENV_FILE]) {
             let file = zoo_cfg.with_file_name(name);
             let location = file.display().to_string();
-            let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
+            let text =
+                String::from_utf8_lossy(&bounded::read(&file).unwrap_or_default()).into_owned();
 
             for key in self.missing_keys(&text) {
                 if let Some((_, rest)) = text.rsplit_once(&format!("-D{key}="))
@@ -199,7 +199,7 @@ impl Request {
     /// Describes which settings of one environment file the server would miss, if any.
     fn env_file_problem(&self, name: &str, file: &Path) -> Option<String> {
         // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
-        let bytes = match fs::read(file) {
+        let bytes = match bounded::read(file) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 return Some(
@@ -527,6 +527,7 @@ pub(super) fn split_words(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn serve(arguments: &[&str], server_flags: &str, flags: &str) -> Result<Request, Failure> {
         let parsed =

@@ -12,6 +12,7 @@
 use crate::build::is_quorum_key;
 use crate::rows;
 use log::{info, warn};
+use oxkeeper_java_text::bounded;
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::disk::atomic_file::write_atomically;
@@ -218,7 +219,7 @@ impl DynamicFiles {
                 // preserved.
                 let config_file = fs::canonicalize(&self.config_file)?;
                 let text =
-                    rewrite_static_config(&fs::read(&config_file)?, &dynamic, has_client_port);
+                    rewrite_static_config(&bounded::read(&config_file)?, &dynamic, has_client_port);
                 replace(&config_file, &text)
             }
             ConfigFileStep::RemoveNext => {
@@ -246,7 +247,7 @@ impl DynamicFiles {
 /// before a reconfiguration removes these lines from it.
 pub fn back_up_static_config(config_file: &Path) {
     let backup = sibling_path(config_file, BACKUP_SUFFIX);
-    let copied = fs::read(config_file).and_then(|text| replace(&backup, &text));
+    let copied = bounded::read(config_file).and_then(|text| replace(&backup, &text));
     if let Err(failure) = copied {
         warn!("Cannot back up {} to .bak: {failure}", config_file.display());
     }
@@ -254,7 +255,7 @@ pub fn back_up_static_config(config_file: &Path) {
 
 /// Returns the server list in `<zoo.cfg>.bak`, if that file has a valid one.
 fn read_backup(config_file: &Path) -> Option<Config> {
-    let text = fs::read(sibling_path(config_file, BACKUP_SUFFIX)).ok()?;
+    let text = bounded::read(sibling_path(config_file, BACKUP_SUFFIX)).ok()?;
     let entries = properties::parse(&text).ok()?;
 
     // As in zoo.cfg, the last entry with a key applies.

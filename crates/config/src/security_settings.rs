@@ -6,6 +6,7 @@ use super::args::{split_flags, split_words};
 use super::rows;
 use super::table::{self, SecureWhen};
 use super::value::Value;
+use oxkeeper_java_text::bounded;
 
 /// Properties by which a JVM restricts TLS. They have no effect here.
 const JVM_PROPERTIES: [&str; 9] = [
@@ -204,7 +205,7 @@ fn words_in_files(words: &[String]) -> Vec<String> {
         word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
     });
     let text: String = files
-        .filter_map(|file| std::fs::read_to_string(file).ok())
+        .filter_map(|file| bounded::read_to_string(file).ok())
         .map(|text| text + "\n")
         .collect();
     text.lines().filter(|line| !line.trim_start().starts_with('#')).flat_map(split_words).collect()

@@ -2,7 +2,7 @@
 //! environment variables, and a properties file.
 
 use oxkeeper_java_text::properties::{self, PropertiesError, trim};
-use oxkeeper_java_text::{encoding, jvm, os_error_text, system};
+use oxkeeper_java_text::{bounded, encoding, jvm, os_error_text, system};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -105,7 +105,7 @@ impl Properties {
         const PREFIX: &[u8] = b"zookeeper.";
 
         let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
-        let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
+        let bytes = bounded::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
         let text = encoding::decode(&bytes);
 
         // Reject a file that mixes UTF-16 with single-byte text, because the lines in the second

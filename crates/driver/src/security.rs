@@ -3,8 +3,8 @@
 
 use crate::login::{Login, LoginError};
 use crate::properties::Properties;
-use oxkeeper_java_text::os_error_text;
 use oxkeeper_java_text::properties::trim;
+use oxkeeper_java_text::{bounded, os_error_text};
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_sasl::{JaasError, JaasFile, SectionError};
 use oxkeeper_tls::{Context, Family, OptionError, Options, Reload, Session, Side};
@@ -200,7 +200,7 @@ impl Security {
     fn read_login(&mut self, properties: &Properties, path: &str) -> Result<(), SecurityError> {
         let property = |name: &str| properties.system_property(name);
         let location = JaasFile::locate(path, &property, &|path| Path::new(path).exists());
-        let bytes = std::fs::read(location).map_err(|error| SecurityError::File {
+        let bytes = bounded::read(location).map_err(|error| SecurityError::File {
             path: path.to_owned(),
             cause: os_error_text(error),
         })?;

@@ -1,7 +1,8 @@
 //! The input of the `java` launcher: option variables, argument files, flags with a separate value,
 //! and the position of the main class.
 
-use std::{fs, io};
+use crate::bounded;
+use std::io;
 
 /// The environment variables from which a JVM reads options, in the order in which it applies them.
 /// The first two come before the command line, and the last one overrides it.
@@ -59,7 +60,7 @@ pub fn main_class_index(arguments: &[String]) -> Option<usize> {
 /// # Errors
 /// A file cannot be read.
 pub fn expand_argument_files(arguments: Vec<String>) -> Result<Vec<String>, ArgumentFileError> {
-    expand_argument_files_with(arguments, |file| fs::read(file))
+    expand_argument_files_with(arguments, |file| bounded::read(file))
 }
 
 /// As [`expand_argument_files`], with a function that reads the files.
@@ -186,6 +187,7 @@ fn split(text: &str, syntax: Syntax) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 

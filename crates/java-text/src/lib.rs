@@ -1,9 +1,10 @@
 //! Text as Java and its common libraries write and read it: dates with time zones, `.properties`
 //! files, regular expressions, system properties, numbers, JSON strings, command lines, and the
-//! messages of system errors.
+//! messages of system errors. [`bounded`] limits the size of such input.
 
 #![forbid(unsafe_code)]
 
+pub mod bounded;
 pub mod commons_cli;
 pub mod date;
 pub mod encoding;

@@ -3,6 +3,7 @@
 
 use crate::memory_file::MemoryFile;
 use oxkeeper_base::unpoisoned;
+use oxkeeper_java_text::bounded;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::ops::Range;
@@ -36,7 +37,7 @@ impl Keytab {
     /// Updates the copy, and returns a number that changes with its content.
     pub(crate) fn refresh(&self) -> io::Result<u64> {
         let mut copy = unpoisoned(self.copy.lock());
-        let content = std::fs::read(&self.file).and_then(|bytes| {
+        let content = bounded::read(&self.file).and_then(|bytes| {
             respell(bytes, &self.principal)
                 .ok_or_else(|| io::Error::other("the file is empty or is not a keytab"))
         });

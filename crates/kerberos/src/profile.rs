@@ -7,7 +7,7 @@
 //!
 //! A *relation* is a line `key = value`, and a *group* is a subsection `name = { ... }`.
 
-use oxkeeper_java_text::encoding;
+use oxkeeper_java_text::{bounded, encoding};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -36,14 +36,14 @@ impl Profile {
     /// Reads a file and those that it includes.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         let mut profile = Self::default();
-        profile.add(&std::fs::read(path).ok()?, MAX_INCLUDE_DEPTH);
+        profile.add(&bounded::read(path).ok()?, MAX_INCLUDE_DEPTH);
         Some(profile)
     }
 
     /// Returns the settings of a file or directory as one text without includes. A missing file is
     /// empty, unless it `must_exist`.
     pub(crate) fn flatten(path: &Path, must_exist: bool) -> Result<String, String> {
-        let bytes = match std::fs::read(path) {
+        let bytes = match bounded::read(path) {
             Ok(bytes) => bytes,
             Err(_) if path.is_dir() => format!("includedir {}", path.display()).into_bytes(),
             Err(error) if error.kind() == ErrorKind::NotFound && !must_exist => Vec::new(),
@@ -225,7 +225,7 @@ fn included(line: &str) -> Result<Vec<Vec<u8>>, String> {
         paths.sort();
     }
 
-    paths.iter().map(|path| std::fs::read(path).map_err(|error| unreadable(path, &error))).collect()
+    paths.iter().map(|path| bounded::read(path).map_err(|error| unreadable(path, &error))).collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use crate::memory_file::MemoryFile;
 use crate::{Configuration, Profile};
 use oxkeeper_base::unpoisoned;
+use oxkeeper_java_text::bounded;
 use oxkeeper_sasl::KerberosLogin;
 use std::path::Path;
 use std::sync::Mutex;
@@ -74,7 +75,7 @@ impl Settings {
             let rewritten = Profile::read(file.as_ref()).and_then(|profile| profile.rewritten());
             // `KRB5_CONFIG` is separated by colons, so a file with a colon in its path is copied
             // too.
-            let copy = || std::fs::read_to_string(file).ok().filter(|_| file.contains(':'));
+            let copy = || bounded::read_to_string(file).ok().filter(|_| file.contains(':'));
             rewritten.or_else(copy).and_then(in_memory).unwrap_or_else(|| file.clone())
         }));
 

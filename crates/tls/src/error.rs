@@ -85,6 +85,10 @@ impl fmt::Display for OptionError {
             Cause::File(std::io::ErrorKind::PermissionDenied) => {
                 write!(f, "permission denied; change the file's owner or mode")
             }
+            Cause::File(std::io::ErrorKind::FileTooLarge) => {
+                let limit_mib = oxkeeper_java_text::bounded::MAX_BYTES >> 20;
+                write!(f, "the file is too large: the limit is {limit_mib} MiB")
+            }
             Cause::File(kind) => write!(f, "the file cannot be read: {kind}"),
             Cause::Store(error) => write!(f, "{error}"),
             Cause::NoKey => write!(

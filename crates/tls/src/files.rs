@@ -4,6 +4,7 @@ use crate::context::Reload;
 use crate::error::{Cause, OptionError};
 use crate::options::StoreFile;
 use crate::problem::Problem;
+use oxkeeper_java_text::bounded;
 use oxkeeper_keystore::{Contents, KeyEntry, StoreError, StoreType};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -117,7 +118,7 @@ impl StoreFile {
         remarks: &mut Vec<String>,
     ) -> Result<Contents, OptionError> {
         let password_bytes = self.password_file.as_ref().map(|path| {
-            std::fs::read(path).map_err(|error| OptionError {
+            bounded::read(path).map_err(|error| OptionError {
                 option: self.option.replace(".location", ".passwordPath"),
                 file: Some(path.clone()),
                 cause: Cause::File(error.kind()),
@@ -126,7 +127,7 @@ impl StoreFile {
         let password_bytes = password_bytes.transpose()?;
 
         let bytes =
-            std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
+            bounded::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
 
         let open = |password: &str| reader(&bytes, password, self.kind);
         let contents = match password_bytes {

@@ -8,6 +8,7 @@ use crate::lifetime::{CredentialKind, ValidityPeriod};
 use crate::options::Options;
 use crate::refusal::Refusal;
 use crate::trust::{ParsedCertificate, TrustAnchors};
+use oxkeeper_java_text::bounded;
 use oxkeeper_x509::{Certificate, PublicKey, RevocationList, RevocationReasons};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -104,7 +105,7 @@ impl Revocations {
         };
         let unusable = |text| failed(Cause::RevocationList(text));
 
-        let bytes = std::fs::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
+        let bytes = bounded::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
         let mut lists = Vec::new();
         for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_CRL))? {
             if content.has_unsupported_critical_extension() {

@@ -15,6 +15,7 @@ use oxkeeper_cli::servers::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, initialize, snapshot};
 use oxkeeper_driver::Security;
+use oxkeeper_java_text::bounded;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
@@ -83,7 +84,7 @@ pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
     let read = |file: &Path| {
-        let text = std::fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
+        let text = bounded::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
         let invalid_pid = |_| Failure::unexpected(format!("No process id in {}", file.display()));
         text.trim().parse().map_err(invalid_pid)
     };
@@ -335,8 +336,10 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
         show(user)?;
     }
     if credentials.is_empty() {
-        for line in io::stdin().lines() {
-            show(&line?)?;
+        loop {
+            let line = io::read_to_string(bounded::read_line(io::stdin().lock())?.as_slice())?;
+            let Some(user) = line.lines().next() else { break };
+            show(user)?;
         }
     }
     Ok(0)

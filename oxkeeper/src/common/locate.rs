@@ -3,6 +3,7 @@
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{PartialConfig, PortSource};
+use oxkeeper_java_text::bounded;
 use oxkeeper_store::Directories;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -105,7 +106,7 @@ pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     for (name, value) in [
         ("dataDir", directory(|config| config.data_dir.as_deref())),
         ("dataLogDir", directory(|config| config.data_log_dir.as_deref())),
-        ("formerPidDir", legacy_pid_directory(&std::fs::read(file).unwrap_or_default())),
+        ("formerPidDir", legacy_pid_directory(&bounded::read(file).unwrap_or_default())),
         ("clientPortAddress", part(|target| target.host.clone())),
         ("clientPort", part(|target| target.port.to_string())),
         ("isSSL", part(|target| target.is_secure.to_string())),

@@ -6,9 +6,8 @@ use super::running::RunningServer;
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, SCRIPT_ENV_FILES};
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::value::Kind;
-use oxkeeper_java_text::{jvm, properties};
+use oxkeeper_java_text::{bounded, jvm, properties};
 use oxkeeper_net::AddressOrder;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Variables with flags for the JVM: of ZooKeeper's scripts, of Debian's packages, of the JVM
@@ -57,7 +56,7 @@ pub(super) fn warnings(
     sources.push(from_zoo_cfg(zoo_cfg));
     sources.extend(from_environment(|name| std::env::var(name).ok()));
     sources.extend(scripts_of(zoo_cfg).iter().filter_map(|file| {
-        let arguments = script_arguments(&String::from_utf8_lossy(&fs::read(file).ok()?));
+        let arguments = script_arguments(&String::from_utf8_lossy(&bounded::read(file).ok()?));
         Some(Source { origin: file.display().to_string(), arguments })
     }));
     sources.extend(running.map(from_running_server));
@@ -148,7 +147,7 @@ fn is_ignored_class(option: &str) -> bool {
 /// Returns the entries of zoo.cfg as `-Dzookeeper.<key>` flags, since ZooKeeper turns the keys that
 /// name a class into such properties.
 fn from_zoo_cfg(zoo_cfg: &Path) -> Source {
-    let entries = fs::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
+    let entries = bounded::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
     let arguments = entries.iter().flatten().map(|entry| {
         format!("-Dzookeeper.{}={}", properties::trim(&entry.key), properties::trim(&entry.value))
     });
@@ -204,6 +203,7 @@ fn from_running_server(running: &RunningServer) -> Source {
 mod tests {
     use super::*;
     use oxkeeper_kernel::process::Process;
+    use std::fs;
 
     fn ignored_settings_in(script: &str) -> Vec<String> {
         let arguments = script_arguments(script);

@@ -2,13 +2,13 @@
 
 use super::Report;
 use oxkeeper_config::args::Request;
-use std::fs;
+use oxkeeper_java_text::bounded;
 use std::path::Path;
 
 pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
     for name in ["logback.xml", "log4j.properties"] {
         let file = zoo_cfg.with_file_name(name);
-        let mut appenders = fs::read(&file)
+        let mut appenders = bounded::read(&file)
             .map(|text| custom_appenders(&String::from_utf8_lossy(&text)))
             .unwrap_or_default();
         // Skip appenders that `-Dzookeeper.root.logger` names too, since Oxkeeper reads that

@@ -8,6 +8,7 @@ use super::{Report, hbase_site, limits};
 use crate::preflight::members::ServerReports;
 use oxkeeper_config::table::{self, OptionRow, Scope, Status};
 use oxkeeper_config::{ServerConfig, mask_key};
+use oxkeeper_java_text::bounded;
 use std::path::Path;
 
 const NO_PROCESS: &str = "no server process with this zoo.cfg, dataDir or client port is visible";
@@ -65,7 +66,7 @@ fn check_process(
     has_conf: bool,
 ) -> Entries {
     let old = settings(&running.properties(), running.options.clone().unwrap_or_default());
-    let zoo_cfg = config.config_file.as_ref().and_then(|file| std::fs::read(file).ok());
+    let zoo_cfg = config.config_file.as_ref().and_then(|file| bounded::read(file).ok());
     let options = zoo_cfg.and_then(|bytes| parse_zoo_cfg(&bytes)).unwrap_or_default();
     let mut new = settings(&config.properties.0, options);
     new.insert("dataLogDir".to_owned(), config.data_log_dir.display().to_string());

@@ -16,6 +16,7 @@ use super::running::{Entries, parse_zoo_cfg};
 use crate::ensemble::release::Release;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
+use oxkeeper_java_text::bounded;
 use std::path::Path;
 
 /// Returns a warning for each obstacle to a rollback. `running` is the release of the ZooKeeper
@@ -72,5 +73,5 @@ impl Rollback<'_> {
 /// Reads the entries of a configuration file. Errors are ignored, since the same file has just been
 /// loaded successfully.
 fn read_entries(file: &Path) -> Entries {
-    std::fs::read(file).ok().and_then(|bytes| parse_zoo_cfg(&bytes)).unwrap_or_default()
+    bounded::read(file).ok().and_then(|bytes| parse_zoo_cfg(&bytes)).unwrap_or_default()
 }

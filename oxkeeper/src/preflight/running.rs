@@ -7,7 +7,7 @@ use super::hbase_site;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_config::args::{CONFIG_PREFIX, SERVER_CLASSES, split_flags};
 use oxkeeper_java_text::properties::{self, trim};
-use oxkeeper_java_text::{jvm, os_error_text};
+use oxkeeper_java_text::{bounded, jvm, os_error_text};
 use oxkeeper_kernel::process::Process;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -200,7 +200,7 @@ impl RunningServer {
         if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
             return Err(io::Error::other("not a regular file of at most 16 MiB"));
         }
-        fs::read(path)
+        bounded::read(path)
     }
 
     /// Reads the first hbase-site.xml on the class path, as HBase does.

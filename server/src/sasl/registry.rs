@@ -7,6 +7,7 @@
 use crate::system::locks::unpoisoned;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_java_text::bounded;
 use oxkeeper_sasl::{Acceptor, KerberosLogin, Refusal, SaslScheme, Users, Verdict};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -28,7 +29,7 @@ pub(crate) enum CredentialSource {
 
 impl CredentialSource {
     pub(crate) fn from_keytab(login: &KerberosLogin) -> Self {
-        let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
+        let keys = login.keytab.as_ref().and_then(|file| bounded::read(file).ok());
         let principal = login.principal.clone().unwrap_or_default();
         Self::Keytab { principal, keys: keys.unwrap_or_default() }
     }

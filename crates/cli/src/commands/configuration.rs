@@ -5,10 +5,9 @@ use crate::formats::failure::Failure;
 use crate::formats::membership;
 use crate::formats::text;
 use crate::terminal::files;
-use oxkeeper_java_text::os_error_text;
+use oxkeeper_java_text::{bounded, os_error_text};
 use oxkeeper_proto::path::CONFIG;
 use serde_json::json;
-use std::io::Read;
 
 pub(super) fn config(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (data, stat) =
@@ -82,9 +81,8 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
 
 fn read_members(file: &str) -> Result<String, Failure> {
     let invalid = |message: &str| Failure::refused(format!("Error processing {file}{message}"));
-    let mut bytes = Vec::new();
-    files::open(file)
-        .and_then(|mut source| source.read_to_end(&mut bytes))
+    let bytes = files::open(file)
+        .and_then(bounded::read_to_end)
         // The file name appears twice: Java appends the message of the exception, which repeats it.
         .map_err(|error| invalid(&format!("{file} ({})", os_error_text(&error))))?;
     membership::from_file(&bytes).map_err(|error| invalid(&error.to_string()))

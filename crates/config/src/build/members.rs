@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use oxkeeper_java_text::properties;
+use oxkeeper_java_text::{bounded, properties};
 use oxkeeper_store::disk::Stored;
 use oxkeeper_zab::{Config, Member, MembershipRecord, Sid};
 
@@ -399,7 +399,7 @@ impl Loader {
         if !path.is_file() {
             return None;
         }
-        let bytes = match std::fs::read(&path) {
+        let bytes = match bounded::read(&path) {
             Ok(bytes) => bytes,
             Err(error) => {
                 self.problems.push(format!("{} cannot be read: {error}", path.display()));

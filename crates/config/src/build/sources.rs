@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use oxkeeper_java_text::bounded;
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_zab::{Config, DynamicConfigFiles};
 
@@ -354,7 +355,7 @@ fn read_properties(
 ) -> Result<(Vec<u8>, Vec<properties::Entry>), Failure> {
     let refuse = |message: String| Failure { exit_code: EXIT_INVALID_INVOCATION, message };
     let bytes = content
-        .map_or_else(|| std::fs::read(path), |content| Ok(content.to_vec()))
+        .map_or_else(|| bounded::read(path), |content| Ok(content.to_vec()))
         .map_err(|error| {
             let advice = crate::dynamic::lost_file_advice(path);
             refuse(format!("{} cannot be read: {error}{advice}", path.display()))

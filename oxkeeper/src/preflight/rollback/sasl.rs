@@ -4,7 +4,7 @@ use super::Rollback;
 use crate::ensemble::release::Release;
 use oxkeeper_config::ZooKeeperVersion::V3_9;
 use oxkeeper_java_text::properties::is_utf16;
-use oxkeeper_java_text::system;
+use oxkeeper_java_text::{bounded, system};
 use oxkeeper_sasl::{JaasFile, Login};
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     let file = JaasFile::locate(&location.to_string_lossy(), &property, &exists);
 
     // Other checks report a file that Oxkeeper cannot read either.
-    let bytes = std::fs::read(&file).unwrap_or_default();
+    let bytes = bounded::read(&file).unwrap_or_default();
     let Ok(jaas) = JaasFile::read(&bytes, &property) else { return Vec::new() };
 
     let mut reasons = Vec::new();

@@ -4,8 +4,8 @@
 use super::Rollback;
 use super::values::NETTY_FACTORY;
 use oxkeeper_config::ZooKeeperVersion::{V3_4, V3_6, V3_7, V3_8, V3_9, V3_10};
+use oxkeeper_java_text::bounded;
 use oxkeeper_keystore::{JavaLoader, JavaObstacle, StoreType};
-use std::fs;
 
 const UNIFICATION: &str = "client.portUnification";
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
@@ -147,12 +147,12 @@ fn check_stores(rollback: &Rollback<'_>, prefix: &str, role_stores: &[&str]) -> 
 fn check_store(rollback: &Rollback<'_>, store: &str, file: &str) -> Option<String> {
     let option = |name: &str| rollback.get_non_empty(&format!("{store}.{name}"));
     // Other checks report a file that cannot be read.
-    let bytes = fs::read(file).ok()?;
+    let bytes = bounded::read(file).ok()?;
 
     let password_file = option("passwordPath").filter(|_| rollback.version >= V3_8);
     let password = match password_file {
         Some(path) => {
-            let text = String::from_utf8_lossy(&fs::read(path).ok()?).into_owned();
+            let text = String::from_utf8_lossy(&bounded::read(path).ok()?).into_owned();
             text.strip_suffix('\n').unwrap_or(&text).to_owned()
         }
         None => option("password").unwrap_or_default().to_owned(),

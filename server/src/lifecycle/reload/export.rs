@@ -42,6 +42,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::info;
 use oxkeeper_config::ServerConfig;
+use oxkeeper_java_text::bounded;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
@@ -203,7 +204,7 @@ fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal>
     if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
         return Err(Refusal::Restart(format!("cannot reread {display_path}: not a regular file")));
     }
-    let content = fs::read(path);
+    let content = bounded::read(path);
     content
         .map(Some)
         .map_err(|error| Refusal::Broken(format!("cannot read {display_path}: {error}")))
