@@ -2,6 +2,7 @@
 //! point in time. This module parses the options and prints the results; `oxkeeper-history` reads
 //! the logs and snapshots.
 
+mod bound;
 mod downloads;
 mod export;
 mod json;
@@ -9,7 +10,7 @@ mod location;
 mod text;
 
 use crate::common::calendar::LocalZone;
-use crate::common::{output, point_in_time};
+use crate::common::output;
 use clap::ArgMatches;
 use downloads::Downloads;
 use location::Location;
@@ -86,17 +87,12 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn parse_bound(&self, option: &str) -> Result<Option<Bound>, Failure> {
-        let Some(argument) = self.matches.get_one::<String>(option) else { return Ok(None) };
         // An unreadable log is reported by the search itself.
         let zxids = || {
             let last = self.history.last_zxid().unwrap_or(self.history.max_file_zxid());
             self.first.map_or(last, |first| first.zxid)..=last
         };
-        point_in_time::parse_bound(argument, &self.local, point_in_time::now_ms(), zxids)
-            .map(Some)
-            .map_err(|reason| {
-                Failure::usage(format!("--{option} {}: {reason}", text::escape_line(argument)))
-            })
+        bound::parse(self.matches, option, zxids)
     }
 
     /// Builds an error that also says where the history starts and where else to look.

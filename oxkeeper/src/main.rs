@@ -71,6 +71,7 @@ fn main() -> ExitCode {
     // Apply the IPv4 or IPv6 preference from the environment. The server, and the tools that accept
     // properties as arguments, override it later.
     Properties::of_environment(|name| std::env::var(name).ok()).apply_address_preference();
+    common::calendar::apply_user_timezone(&[], |name| std::env::var(name).ok());
     if let Some(code) = container::run(&invoked_as, &arguments) {
         return code;
     }

@@ -40,7 +40,7 @@ pub use oxkeeper_config::Failure;
 use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};
 use oxkeeper_config::args::{self, Invocation, Request};
 use oxkeeper_config::{self as config, Notice, ServerConfig};
-use oxkeeper_java_text::Zone;
+use oxkeeper_java_text::{Zone, ZoneSetting};
 use oxkeeper_monitor::{logging, version};
 use std::path::Path;
 use std::process::ExitCode;
@@ -118,7 +118,7 @@ fn run(
 /// Starts the log, and reports what loading the configuration has found.
 fn start_logging(request: &Request, config: &ServerConfig, notices: &[Notice]) {
     // The zone is set first, because the log's timestamps use it.
-    let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));
+    Zone::set_local(config.time_zone.as_deref().unwrap_or_default());
     let operator = &config.operator;
     let log_options = logging::LogOptions {
         root_logger: request.root_logger().map(str::to_owned),
@@ -135,7 +135,7 @@ fn start_logging(request: &Request, config: &ServerConfig, notices: &[Notice]) {
     for notice in notices.iter().chain(unapplied.iter().flatten()) {
         notice.log();
     }
-    if let Some(name) = unknown_zone {
-        log::warn!("Time zone {name} (user.timezone) not found on this machine; using UTC");
+    if let ZoneSetting { origin, zone: None } = ZoneSetting::local() {
+        log::warn!("Time zone not found on this machine ({origin}); using UTC");
     }
 }

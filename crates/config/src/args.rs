@@ -71,7 +71,8 @@ pub struct Request {
 
 impl Request {
     /// Reads the definitions in the environment, without a source.
-    fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
+    #[must_use]
+    pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let mut request = Self {
             security_settings: security_settings::from_environment(&variable),
             ..Self::default()
@@ -253,6 +254,12 @@ impl Request {
     #[must_use]
     pub fn root_logger(&self) -> Option<&str> {
         self.definition(&format!("zookeeper.{}", rows::ROOT_LOGGER.name))
+    }
+
+    /// Returns the value of `-Duser.timezone`, which the tools need without a configuration.
+    #[must_use]
+    pub fn time_zone(&self) -> Option<&str> {
+        self.definition("user.timezone")
     }
 
     /// Returns the value of one of the options `-Djava.security.krb5.*`, or `None` for any other

@@ -17,7 +17,7 @@ pub mod system;
 pub mod zone;
 
 pub use date::{CivilDateTime, JavaDate, JavaDateTime};
-pub use zone::Zone;
+pub use zone::{Zone, ZoneSetting};
 
 /// Returns the message of an error without the `(os error N)` that Rust appends and Java does not.
 pub fn os_error_text(error: impl std::fmt::Display) -> String {

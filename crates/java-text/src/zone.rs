@@ -1,15 +1,20 @@
 //! Time zones from compiled files (TZif, RFC 9636), POSIX rules and Java's `GMT+2`.
 
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Mutex, PoisonError};
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
+use crate::bounded;
 use crate::date::GREGORIAN_CYCLE_SECONDS;
 
 /// The directory of the compiled zones.
 const ZONES: &str = "/usr/share/zoneinfo";
+/// The compiled zone of the machine.
+const MACHINE_ZONE: &str = "/etc/localtime";
+/// The names of UTC, which need no file. Each may follow `Etc/`.
+const UTC_NAMES: [&str; 6] = ["UTC", "UCT", "GMT", "Greenwich", "Universal", "Zulu"];
 
 /// A time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,17 +24,42 @@ pub struct Zone {
     name: Option<String>,
 }
 
-/// The zone set by [`Zone::set_local`].
-static LOCAL_ZONE: OnceLock<Zone> = OnceLock::new();
+/// The name set by [`Zone::set_local`].
+static USER_TIMEZONE: Mutex<String> = Mutex::new(String::new());
+
+/// The setting that selects the local zone of the process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneSetting {
+    /// The setting for messages, such as `TZ=Europe/Berlin`.
+    pub origin: String,
+    /// `None` if the setting names a zone that this machine does not know.
+    pub zone: Option<Zone>,
+}
+
+impl ZoneSetting {
+    /// Returns the active setting: that of [`Zone::set_local`], or `TZ`, or `/etc/localtime`.
+    pub fn local() -> Self {
+        let name = USER_TIMEZONE.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if !name.is_empty() {
+            let zone = Zone::from_java_name(&name);
+            return Self { origin: format!("user.timezone={name}"), zone };
+        }
+
+        let Some(value) = std::env::var_os("TZ") else {
+            return Self { origin: "the machine's".to_owned(), zone: Zone::named(MACHINE_ZONE) };
+        };
+        let value = value.to_string_lossy();
+        let zone = Zone::named(value.strip_prefix(':').unwrap_or(&value));
+        Self { origin: format!("TZ={value}"), zone }
+    }
+}
 
 impl Zone {
-    /// Sets the local zone of the process by its Java name (`user.timezone`). Returns false for an
-    /// unknown name, which sets UTC, as in Java.
+    /// Sets the local zone of the process by its Java name (`user.timezone`), or unsets it if the
+    /// name is empty. Returns false for an unknown name, which sets UTC, as in Java.
     pub fn set_local(name: &str) -> bool {
-        let zone = Self::from_java_name(name);
-        let is_known = zone.is_some();
-        let _ = LOCAL_ZONE.set(zone.unwrap_or_else(Self::utc));
-        is_known
+        name.clone_into(&mut USER_TIMEZONE.lock().unwrap_or_else(PoisonError::into_inner));
+        Self::from_java_name(name).is_some()
     }
 
     /// Returns the zone of a region, or of an offset such as `GMT+2` or `GMT-03:30`. Positive
@@ -63,27 +93,25 @@ impl Zone {
         Self { rules: TimeZone::UTC, name: None }
     }
 
-    /// Returns the local zone: the one set by [`Self::set_local`], or that of `TZ`, or that of
-    /// `/etc/localtime`, or UTC.
+    /// Returns the zone of [`ZoneSetting::local`], or UTC if that is unknown.
     pub fn local() -> Self {
-        if let Some(zone) = LOCAL_ZONE.get() {
-            return zone.clone();
-        }
-        let named = match std::env::var("TZ") {
-            Ok(name) => Self::named(name.strip_prefix(':').unwrap_or(&name)),
-            Err(_) => std::fs::read("/etc/localtime").ok().and_then(|file| Self::from_file(&file)),
-        };
-        named.unwrap_or_else(Self::utc)
+        ZoneSetting::local().zone.unwrap_or_else(Self::utc)
     }
 
     /// Returns the zone that a value of `TZ` stands for: a name, an absolute path or a POSIX rule.
     pub fn named(name: &str) -> Option<Self> {
-        if name.is_empty() {
-            return Some(Self::utc());
-        }
         // `join` replaces the directory if `name` is an absolute path.
-        let file = std::fs::read(Path::new(ZONES).join(name)).ok();
-        file.and_then(|file| Self::from_file(&file)).or_else(|| Self::from_rule(name))
+        let file = bounded::read(Path::new(ZONES).join(name)).ok();
+        let zone = file.and_then(|file| Self::from_file(&file));
+        zone.or_else(|| Self::without_file(name))
+    }
+
+    /// Returns the zone of a name for which there is no compiled zone.
+    fn without_file(name: &str) -> Option<Self> {
+        // A machine without a zone uses UTC.
+        let is_unset = name.is_empty() || name == MACHINE_ZONE;
+        let is_utc = UTC_NAMES.contains(&name.strip_prefix("Etc/").unwrap_or(name));
+        if is_unset || is_utc { Some(Self::utc()) } else { Self::from_rule(name) }
     }
 
     /// Parses a POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`. If the rule has daylight saving
@@ -216,6 +244,16 @@ mod tests {
             "C1T0",
         ] {
             assert_eq!(Zone::from_rule(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn utc_is_known_without_zone_files() {
+        for name in ["", "UTC", "Etc/UTC", "GMT", MACHINE_ZONE] {
+            assert_eq!(Zone::without_file(name), Some(Zone::utc()), "{name}");
+        }
+        for name in ["Asia/Shanghai", "CET", "Etc/GMT-8"] {
+            assert_eq!(Zone::without_file(name), None, "{name}");
         }
     }
 

@@ -154,10 +154,14 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
 fn restore_point(matches: &ArgMatches, local: &LocalZone) -> Result<restore::Point, Failure> {
     Ok(match (text(matches, "to-zxid"), text(matches, "to-time")) {
         (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
-        (_, Some(text)) => restore::Point::Time(
-            point_in_time::parse_time_ms(text, local, point_in_time::now_ms())
-                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
-        ),
+        (_, Some(text)) => {
+            let time_ms = point_in_time::parse_time_ms(text, local, point_in_time::now_ms())
+                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?;
+            if let Some(note) = point_in_time::assumed_zone_note(text, time_ms, local) {
+                eprintln!("{note}");
+            }
+            restore::Point::Time(time_ms)
+        }
         _ => restore::Point::End,
     })
 }

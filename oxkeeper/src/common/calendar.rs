@@ -1,31 +1,53 @@
 //! Formats timestamps in the local time zone, as ISO 8601 or as ZooKeeper's tools do.
 //! [`crate::common::point_in_time`] can parse all of these formats.
 
+use oxkeeper_config::args::Request;
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
-use oxkeeper_java_text::{CivilDateTime, JavaDate, Zone};
+use oxkeeper_java_text::{CivilDateTime, JavaDate, Zone, ZoneSetting};
+
+/// Applies `-Duser.timezone` from these JVM flags and from the variables that a server reads.
+pub(crate) fn apply_user_timezone(flags: &[String], variable: impl Fn(&str) -> Option<String>) {
+    let mut request = Request::from_environment(variable);
+    for flag in flags {
+        request.add_definition(flag);
+    }
+    if let Some(name) = request.time_zone() {
+        Zone::set_local(name);
+    }
+}
 
 /// The local time zone of this process.
-pub(crate) struct LocalZone(Zone);
+pub(crate) struct LocalZone {
+    zone: Zone,
+    /// The setting that selects the zone, such as `TZ=Europe/Berlin`.
+    pub origin: String,
+    /// Whether this machine knows the zone. If not, times are printed in UTC.
+    pub is_known: bool,
+}
 
 impl LocalZone {
     pub(crate) fn new() -> Self {
-        Self(Zone::local())
+        Self::from_setting(ZoneSetting::local())
+    }
+
+    pub(crate) fn from_setting(ZoneSetting { origin, zone }: ZoneSetting) -> Self {
+        Self { is_known: zone.is_some(), zone: zone.unwrap_or_else(Zone::utc), origin }
     }
 
     #[cfg(test)]
     pub(crate) fn from_zone(zone: Zone) -> Self {
-        Self(zone)
+        Self { zone, origin: String::new(), is_known: true }
     }
 
     pub(crate) fn zone(&self) -> &Zone {
-        &self.0
+        &self.zone
     }
 
     /// Formats a time by ISO 8601 with its offset.
     pub(crate) fn format_iso(&self, epoch_ms: i64) -> String {
         let seconds = epoch_ms.div_euclid(1000);
-        let offset_seconds = self.0.offset_seconds(seconds);
+        let offset_seconds = self.zone.offset_seconds(seconds);
         let CivilDateTime { year, month, day, hour, minute, second, .. } =
             CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds));
 
@@ -43,7 +65,7 @@ impl LocalZone {
     /// Returns the local date and time, and the abbreviation of the time zone at that moment.
     fn civil(&self, epoch_ms: i64) -> (CivilDateTime, String) {
         let seconds = epoch_ms.div_euclid(1000);
-        let (offset_seconds, name) = self.0.at(seconds);
+        let (offset_seconds, name) = self.zone.at(seconds);
         (CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds)), name)
     }
 }
@@ -56,7 +78,7 @@ fn twelve_hours(civil: &CivilDateTime) -> String {
 
 impl Calendar for LocalZone {
     fn date(&self, epoch_ms: i64) -> String {
-        JavaDate { epoch_ms, zone: &self.0 }.to_string()
+        JavaDate { epoch_ms, zone: &self.zone }.to_string()
     }
 
     fn short_date_long_time(&self, epoch_ms: i64) -> String {
@@ -88,7 +110,7 @@ mod tests {
 
     #[test]
     fn times_are_printed_as_java_prints_them() {
-        let calendar = LocalZone(Zone::utc());
+        let calendar = LocalZone::from_zone(Zone::utc());
         for (epoch_ms, date, short, medium) in [
             (
                 0,

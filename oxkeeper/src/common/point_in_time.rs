@@ -7,6 +7,7 @@ use crate::common::calendar::LocalZone;
 use jiff::{Span, SpanRelativeTo};
 use oxkeeper_datadir::txnlog::decode_long;
 use oxkeeper_history::Bound;
+use oxkeeper_java_text::ZoneSetting;
 use oxkeeper_proto::Zxid;
 use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -48,6 +49,11 @@ pub(crate) enum Error {
         "unknown or ambiguous time zone {0}. Use a UTC offset, as in 2026-11-23T03:45:32+01:00"
     )]
     Zone(String),
+    #[error(
+        "the local time zone is not found on this machine ({0}). Add a UTC offset, as in \
+         2026-11-23T03:45:32+01:00, or install the zone files (tzdata)"
+    )]
+    UnknownLocalZone(String),
     #[error("ambiguous: could be a Unix timestamp or YYYYMMDDhh. Use @{0}, or a date with hyphens")]
     SecondsOrDate(String),
     #[error(
@@ -138,6 +144,18 @@ pub(crate) fn parse_bound(
         (None, true) => Ok(Bound::Zxid(zxid)),
         (None, false) => Err(Error::NotInHistory(zxid, first, last)),
     }
+}
+
+/// Returns the line for standard error that names the assumed zone, if `input` is a local time.
+/// `time_ms` is the result of parsing it.
+pub(crate) fn assumed_zone_note(input: &str, time_ms: i64, local: &LocalZone) -> Option<String> {
+    // A time is local if it cannot be parsed without the local zone.
+    let unknown = LocalZone::from_setting(ZoneSetting { origin: String::new(), zone: None });
+    parse_time_ms(input, &unknown, now_ms()).err()?;
+
+    let (_, name) = local.zone().at(time_ms.div_euclid(1000));
+    let time = local.format_iso(time_ms);
+    Some(format!("Assuming time zone {name} ({}): the requested time is {time}", local.origin))
 }
 
 /// Parses a positive duration with units, or a number of milliseconds.

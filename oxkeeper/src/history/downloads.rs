@@ -3,9 +3,7 @@
 //! There are no logs between such snapshots. `--at` therefore needs a point that one of them has,
 //! while `--before` takes the newest earlier one and warns that changes may be missing.
 
-use super::{export, text};
-use crate::common::calendar::LocalZone;
-use crate::common::point_in_time;
+use super::{bound, export};
 use clap::ArgMatches;
 use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_base::failure::Failure;
@@ -132,14 +130,9 @@ impl Downloads {
     }
 
     fn bound(&self, matches: &ArgMatches, option: &str) -> Result<Option<Bound>, Failure> {
-        let Some(argument) = matches.get_one::<String>(option) else { return Ok(None) };
         let zxids = || self.files.iter().map(|file| file.zxid);
         let range = || zxids().min().unwrap_or_default()..=zxids().max().unwrap_or_default();
-        point_in_time::parse_bound(argument, &LocalZone::new(), point_in_time::now_ms(), range)
-            .map(Some)
-            .map_err(|reason| {
-                Failure::usage(format!("--{option} {}: {reason}", text::escape_line(argument)))
-            })
+        bound::parse(matches, option, range)
     }
 
     /// Returns the newest snapshot that matches `--at` or `--before`. Unless a time is given, fails

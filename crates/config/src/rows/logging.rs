@@ -44,7 +44,7 @@ options! {
     }
 
     /// The time zone of the log and of all dates, such as `Europe/Berlin` or `GMT+2`. Defaults to
-    /// the machine's.
+    /// `TZ`, or else the machine's. The tools obey it if they get the same flag.
     "user.timezone" => {
         scope: BareProperty, kind: Text,
         status: Supported(Set(|c, v| {

@@ -84,6 +84,9 @@ pub(super) fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, E
     let wall_clock_ms = date.to_datetime(time).duration_since(EPOCH).as_millis() as i64;
     match parts.offset_seconds {
         Some(offset_seconds) => Ok(wall_clock_ms - i64::from(offset_seconds) * 1000),
+        None if parts.zone.is_none() && !local.is_known => {
+            Err(Error::UnknownLocalZone(local.origin.clone()))
+        }
         None => in_zone(wall_clock_ms, parts.zone, local),
     }
 }
