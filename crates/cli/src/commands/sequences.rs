@@ -29,12 +29,19 @@ const MULTI_BYTES: usize = 250_000;
 const PAIR_OVERHEAD_BYTES: usize = 100;
 /// Number of digits at the end of a sequential znode's name.
 const DIGITS: usize = 10;
+/// The bounds of how far a sequential child may be ahead of its parent's exported counter. A live
+/// export reads the counter before it lists the children. Between the bounds the margin equals the
+/// counter, because a busy parent has a high one.
+const MIN_MARGIN: u32 = 1000;
+const MAX_MARGIN: u32 = 100_000;
 
 /// The sequence counters that an import must restore.
 #[derive(Debug, Default)]
 pub(super) struct SequenceCounters {
     /// The number that each parent's next sequential child should get, by the parent's path.
     targets: BTreeMap<String, u32>,
+    /// The counters in the export, by the parent's path.
+    exported: BTreeMap<String, u32>,
     /// The parents that the import changes, with the number of children that it creates in each.
     created: BTreeMap<String, u32>,
 }
@@ -64,6 +71,7 @@ impl SequenceCounters {
     /// Notes an imported znode, and the number for its next child according to the export.
     pub(super) fn note(&mut self, path: &str, next: u32) {
         if next > 0 {
+            self.exported.insert(path.to_owned(), next);
             let target = self.targets.entry(path.to_owned()).or_default();
             *target = next.max(*target);
         }
@@ -73,9 +81,19 @@ impl SequenceCounters {
             && let Some(number) = sequence_number(name)
         {
             let parent = if parent.is_empty() { "/" } else { parent };
-            let target = self.targets.entry(parent.to_owned()).or_default();
-            *target = (number + 1).max(*target);
+            if !self.is_far_above_counter(parent, number) {
+                let target = self.targets.entry(parent.to_owned()).or_default();
+                *target = (number + 1).max(*target);
+            }
         }
+    }
+
+    /// Returns whether the exported counter shows that a number, such as the end of a UUID or a
+    /// padded id, is not a sequence number.
+    fn is_far_above_counter(&self, parent: &str, number: u32) -> bool {
+        self.exported.get(parent).is_some_and(|&counter| {
+            number.saturating_sub(counter) > counter.clamp(MIN_MARGIN, MAX_MARGIN)
+        })
     }
 
     /// Notes that the import writes a znode, and creates a number of children in it.
@@ -304,5 +322,22 @@ mod tests {
         let target: Vec<(&str, u32)> =
             sequences.targets.iter().map(|(path, next)| (path.as_str(), *next)).collect();
         assert_eq!(target, [("/", 2), ("/old", 12), ("/q", 7)]);
+    }
+
+    #[test]
+    fn exported_counter_is_trusted_over_names_far_above_it() {
+        for (counter, name, expected) in [
+            (2, "3f2b8c1e-5d4a-4e6f-9a7b-4c0915804971", 2),
+            (2, "order-0000004711", 2),
+            (2, "n-0000000040", 41),
+            (500_000, "n-0000520000", 520_001),
+            (500_000, "order-0000900000", 500_000),
+            (0, "n-0000900000", 900_001),
+        ] {
+            let mut sequences = SequenceCounters::default();
+            sequences.note("/q", counter);
+            sequences.note(&format!("/q/{name}"), 0);
+            assert_eq!(Vec::from_iter(sequences.targets()), [("/q", expected)], "{name}");
+        }
     }
 }
