@@ -14,7 +14,6 @@ use crate::common::security;
 use crate::{certs, history, manual, preflight, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
-use oxkeeper_cli::Frontend;
 use oxkeeper_config::table;
 use oxkeeper_monitor::version;
 use std::path::Path;
@@ -50,9 +49,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "cli",
         about: "Run a zkCli.sh shell, or a single client command",
         arguments: manual::cli_arguments,
-        run: Run::Raw(|rest| {
-            oxkeeper_cli::main(rest.to_vec(), &version::full(), Frontend::Oxkeeper)
-        }),
+        run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
     },
     Subcommand {
         name: "status",

@@ -12,9 +12,9 @@ mod security_settings;
 mod variables;
 mod zk_server;
 
+use crate::common::calendar;
 use crate::common::output::to_exit_code;
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::Frontend;
 use oxkeeper_config::environment;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::bounded;
@@ -56,6 +56,13 @@ pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
         // The official image logs to standard output, where Testcontainers waits for log lines.
         oxkeeper_monitor::logging::use_stdout();
     }
+    if is_image(&variable) {
+        // The tools use the server's time zone. Only a server fails on an invalid file.
+        let set = sourced_variables(&configuration_file(&variable), &variable).unwrap_or_default();
+        calendar::apply_user_timezone(&[], |name| {
+            set.get(name).cloned().or_else(|| variable(name))
+        });
+    }
 
     Some(match name {
         "docker-entrypoint.sh" => to_exit_code(entrypoint::run(arguments, &variable)),
@@ -63,7 +70,7 @@ pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
         "zkCli.sh" => {
             let mut arguments = [&["cli".to_owned()], arguments].concat();
             insert_credentials(&mut arguments, &variable);
-            oxkeeper_cli::main(arguments.split_off(1), &version::full(), Frontend::ZkCli)
+            oxkeeper_cli::main(arguments.split_off(1), &version::full())
         }
         _ => return None,
     })

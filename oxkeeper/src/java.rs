@@ -1,7 +1,7 @@
 //! Emulates the main classes of ZooKeeper's tools, with their options, output and exit codes, so
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
-use crate::common::calendar::LocalZone;
+use crate::common::calendar::{self, LocalZone};
 use crate::common::output::to_exit_code;
 use crate::common::{output, point_in_time, security};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
@@ -49,16 +49,13 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
 
     let flags = &arguments[..at];
     let rest = &arguments[at + 1..];
+    calendar::apply_user_timezone(flags, |name| std::env::var(name).ok());
     let result = match class {
         "ZooKeeperMain" => {
             // The client's properties come before the class.
             let properties = flags.iter().filter(|flag| flag.starts_with("-D"));
             let arguments = properties.chain(rest).cloned();
-            return Some(oxkeeper_cli::main(
-                arguments,
-                &version::full(),
-                oxkeeper_cli::Frontend::ZkCli,
-            ));
+            return Some(oxkeeper_cli::main(arguments, &version::full()));
         }
         "client.FourLetterWordMain" => four_letter_word_main(flags, rest),
         "server.auth.DigestAuthenticationProvider" => digest_authentication_provider(flags, rest),

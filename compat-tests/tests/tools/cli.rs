@@ -358,9 +358,22 @@ fn one_shot_commands_match_zkcli() {
         captured
     });
 
-    // The one intended difference: only our zkCli.sh reports a failed `deleteall` as a success.
-    let failed_delete = lines.iter().position(|line| *line == "deleteall /zookeeper/config");
-    assert_eq!(reference[failed_delete.unwrap()].code.replace(1), Some(0));
+    // The intended difference: zkCli prints these failures, but exits with 0.
+    for failing in [
+        "setAcl -R /e/box nobody:x:r",
+        "setquota -n 5 /zookeeper/quota/x",
+        "setquota -n x /e/deep",
+        "setquota -n 0 /e/deep",
+        "setquota -b -1 /e/deep",
+        "setquota -b x /e/deep",
+        "setquota -N 0 /e/deep",
+        "setquota -B -1 /e/deep",
+        "deleteall /zookeeper/config",
+        "addauth nosuch x",
+    ] {
+        let at = lines.iter().position(|line| *line == failing).expect(failing);
+        assert_eq!(reference[at].code.replace(1), Some(0), "{failing}");
+    }
 
     let mut differences = String::new();
     for ((line, reference), oxkeeper_result) in lines.iter().zip(&reference).zip(&oxkeeper_result) {
@@ -846,6 +859,7 @@ fn terminal_has_a_prompt_and_tab_completion() {
     let mut terminal = terminal::Terminal::start(server.address(), "");
     terminal.expect("JLine support is enabled");
     terminal.expect("SyncConnected");
+    terminal.expect("(CONNECTED) 0] ");
     terminal.send("get /comp\t\r");
     terminal.expect("found it");
     terminal.send("whoam\t\r");

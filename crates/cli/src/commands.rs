@@ -25,7 +25,8 @@ mod who;
 mod window;
 mod write;
 
-use crate::formats::failure::{Failure, Frontend};
+use crate::formats::failure::Failure;
+use crate::formats::text;
 use crate::session::{Session, Target};
 use crate::terminal::console::Console;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable, ParseError, Parsed};
@@ -39,7 +40,6 @@ pub(crate) struct Context<'a> {
     pub session: &'a Session,
     /// How the session was opened.
     pub target: &'a Target,
-    pub frontend: Frontend,
     /// Standard output and standard error.
     pub console: &'a Console,
     /// Time zone for dates.
@@ -62,7 +62,7 @@ impl Context<'_> {
 
     /// Formats a Stat as lines.
     fn stat_text(&self, stat: &Stat) -> String {
-        crate::formats::text::stat(stat, self.zone)
+        text::stat(stat, self.zone)
     }
 
     /// Formats a Stat as JSON. Zxids and session ids are hexadecimal text, and times are there both
@@ -133,6 +133,43 @@ impl Arguments {
         Failure::refused(self.command.usage())
     }
 
+    /// Returns the failure for more operands than the command takes. It does not quote them,
+    /// because they may be part of a password.
+    fn surplus(&self) -> Failure {
+        Failure::refused(format!(
+            "Too many arguments; the command was not run. Put a value with spaces in quotes.\n{}",
+            self.command.usage()
+        ))
+    }
+
+    /// Returns the expected version: that of `-v` or of ZooKeeper 3.4's last operand, or -1.
+    fn version(&self) -> Result<i32, Failure> {
+        let option = self.parsed.value("v");
+        let operand = match self.command.arity {
+            Arity::Versioned(at) => self.parsed.operands.get(at),
+            _ => None,
+        };
+        let Some(operand) = operand else { return text::version(option) };
+
+        let version = text::java_number(operand, 10).map_err(|_| self.surplus())?;
+        if option.is_some() && text::version(option)? != version {
+            return Err(Failure::refused("-v and the last argument name different versions"));
+        }
+        Ok(version)
+    }
+
+    /// Fails if an option has several values, of which the command would use only the first.
+    fn reject_conflicting_options(&self) -> Result<(), Failure> {
+        let mut switches = self.switches.iter();
+        let switch = switches.find(|(name, value)| self.switch_value(name) != value.as_deref());
+        let name = match (self.parsed.conflicting_option(), switch) {
+            (Some(option), _) => format!("-{option}"),
+            (None, Some((switch, _))) => format!("--{switch}"),
+            (None, None) => return Ok(()),
+        };
+        Err(Failure::refused(format!("{name} may be given only once; the command was not run")))
+    }
+
     /// Supports the old forms `get path watch`, `ls path watch` and `stat path watch`: the third
     /// token, whatever it is, becomes `-w`.
     fn retain_old_watch_form(
@@ -161,8 +198,12 @@ enum Arity {
     Any,
     /// At least this many. Further ones are ignored.
     AtLeast(usize),
-    /// Exactly this many.
+    /// Exactly this many. Any other number prints only the usage, as in zkCli.
     Exactly(usize),
+    /// From the first number to the second. Further ones are refused with an explanation.
+    Between(usize, usize),
+    /// This many, and optionally a version, as in ZooKeeper 3.4.
+    Versioned(usize),
 }
 
 impl Arity {
@@ -171,6 +212,8 @@ impl Arity {
             Self::Ignored | Self::Any => true,
             Self::AtLeast(min) => count >= min,
             Self::Exactly(exactly) => count == exactly,
+            Self::Between(min, max) => (min..=max).contains(&count),
+            Self::Versioned(min) => (min..=min + 1).contains(&count),
         }
     }
 }
@@ -193,6 +236,8 @@ pub(crate) struct Command {
     /// Options with two hyphens, which Java's client does not have.
     pub switches: &'static [CliOption],
     arity: Arity,
+    /// Whether it changes something, and therefore refuses input of which zkCli ignores a part.
+    is_change: bool,
     /// Whether the usage text describes the options.
     explains_options: bool,
     /// `None` if the shell runs the command itself.
@@ -265,12 +310,34 @@ impl Command {
 
         // `set --file` has no data operand, so the switch counts as that operand.
         let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
-        if self.arity.allows(count) { run(context, arguments) } else { Err(arguments.usage()) }
+        if !self.arity.allows(count) {
+            return Err(match self.arity {
+                Arity::Between(min, _) | Arity::Versioned(min) if count > min => {
+                    arguments.surplus()
+                }
+                _ => arguments.usage(),
+            });
+        }
+        if self.is_change {
+            arguments.reject_conflicting_options()?;
+        }
+        run(context, arguments)
     }
 
     fn parse_options(&self, tokens: &[String]) -> Result<Parsed, Failure> {
         if self.arity == Arity::Ignored {
             return Ok(Parsed::default());
+        }
+
+        // The version operand -1, which matches any version, looks like an option.
+        if let Arity::Versioned(count) = self.arity
+            && let Some((last, rest)) = tokens.split_last()
+            && last == "-1"
+            && let Ok(mut parsed) = self.options.parse(rest)
+            && parsed.operands.len() == count
+        {
+            parsed.operands.push(last.clone());
+            return Ok(parsed);
         }
 
         // Only zkCli's own commands report an error as Java's exception.
@@ -315,6 +382,11 @@ impl CommonOptions {
 /// Returns the command with this name.
 pub(crate) fn find(name: &str) -> Option<&'static Command> {
     ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).find(|command| command.name == name)
+}
+
+/// Returns whether the command with this name changes something.
+pub(crate) fn is_change(name: &str) -> bool {
+    find(name).is_some_and(|command| command.is_change)
 }
 
 /// Returns whether a token is a command's option that zkCli does not have. Single letters count
@@ -434,6 +506,13 @@ mod tests {
     }
 
     #[test]
+    fn commands_that_change_something_limit_their_operands() {
+        for command in ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS) {
+            assert!(!(command.is_change && command.arity.allows(5)), "{}", command.name);
+        }
+    }
+
+    #[test]
     fn command_names_are_unique() {
         let names = names();
         assert!(names.windows(2).all(|pair| pair[0] < pair[1]), "{names:?}");
@@ -453,7 +532,7 @@ mod tests {
             ("import -z --help", "import -z", false, true),
             ("nonsense --help", "nonsense --help", false, false),
         ] {
-            let mut tokens = crate::formats::tokens::split(line);
+            let mut tokens = crate::formats::tokens::split(line).tokens;
             assert_eq!(
                 CommonOptions::take(&mut tokens),
                 CommonOptions { is_json, wants_help },
@@ -466,7 +545,7 @@ mod tests {
     #[test]
     fn examples_are_valid_invocations() {
         for command in ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS) {
-            let mut tokens = crate::formats::tokens::split(command.example);
+            let mut tokens = crate::formats::tokens::split(command.example).tokens;
             command.take_switches(&mut tokens).expect(command.example);
             let operands = command.options.parse(&tokens).expect(command.example).operands;
             assert_eq!(operands[0], command.name);

@@ -1,5 +1,6 @@
 //! The text that the shell reads and prints: paths, tokens, errors, and the formats of its files.
 
+pub(crate) mod acl;
 pub mod credentials;
 pub mod export;
 pub(crate) mod failure;

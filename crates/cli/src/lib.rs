@@ -28,11 +28,11 @@ pub mod terminal;
 mod top;
 
 pub use commands::is_extension_option;
-pub use formats::failure::Frontend;
 pub use formats::text::{escape_controls, for_terminal, permissions};
 pub use terminal::files::sync_stdout;
 
 use formats::failure::Failure;
+use oxkeeper_java_text::Zone;
 use session::{Session, Target};
 use shell::invocation::Invocation;
 use shell::{Shell, manual};
@@ -48,20 +48,19 @@ use terminal::interrupt;
 ///
 /// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid
 /// client configuration.
-pub fn main(
-    arguments: impl IntoIterator<Item = String>,
-    version: &str,
-    frontend: Frontend,
-) -> ExitCode {
-    let code = run(arguments, version, frontend);
+pub fn main(arguments: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
+    let code = run(arguments, version);
     interrupt::reset();
     ExitCode::from(code)
 }
 
-fn run(arguments: impl IntoIterator<Item = String>, version: &str, frontend: Frontend) -> u8 {
+fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
     let mut invocation =
         Invocation::parse(arguments).with_environment(|name| std::env::var(name).ok());
     let console = Arc::new(Console::new(invocation.is_json));
+    if let Some(name) = invocation.properties.get("user.timezone") {
+        Zone::set_local(name);
+    }
 
     if let Some(help) = manual::requested_help(&invocation.command, invocation.wants_help) {
         console.line(&help);
@@ -84,6 +83,9 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str, frontend: Fro
     }
 
     let has_raw_output = commands::has_raw_output(&command);
+    if command.first().is_none_or(|name| commands::is_change(name) && !has_raw_output) {
+        console.continue_without_reader();
+    }
     console.prints_watches.store(!has_raw_output, Ordering::Relaxed);
     if !invocation.is_json && !has_raw_output {
         console.line(&format!("Connecting to {}", invocation.servers));
@@ -94,7 +96,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str, frontend: Fro
         Ok(opened) => opened,
         Err(failure) => return fail(&console, &failure),
     };
-    let shell = Shell::new(target, session, console, version.to_owned(), frontend, is_terminal);
+    let shell = Shell::new(target, session, console, version.to_owned(), is_terminal);
     if command.is_empty() { shell.run_lines() } else { shell.run_single(command) }
 }
 

@@ -110,7 +110,8 @@ impl Session {
             initial_connect,
         };
         if let Some(Credentials(credentials)) = &target.credentials {
-            session.add_auth("digest", credentials.as_bytes());
+            // If the server refuses the credentials, an event follows and all commands fail.
+            let _ = session.zk.send_auth("digest", credentials.as_bytes());
         }
 
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
@@ -131,6 +132,12 @@ impl Session {
     /// Returns the state of the session.
     pub(crate) fn state(&self) -> State {
         if self.is_closed.load(Ordering::Relaxed) { State::Closed } else { self.zk.state() }
+    }
+
+    /// Returns the state for the prompt. A new session gets a moment to connect.
+    pub(crate) fn state_for_prompt(&self) -> State {
+        self.initial_connect.wait_for_prompt();
+        self.state()
     }
 
     /// Returns whether the session is open or may still open.
@@ -355,11 +362,11 @@ impl Session {
         }
     }
 
-    /// Sends credentials without waiting for the answer. If the server refuses them, an event
-    /// follows.
-    pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) {
-        // This fails only if the session has ended, which an event has already reported.
-        let _ = self.zk.send_auth(scheme, credentials);
+    /// Sends credentials, and waits for the answer. Without a connection this fails, but the next
+    /// connection still sends them, so that a script's later commands are authenticated.
+    pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) -> CallResult<()> {
+        let pending = self.zk.send_auth(scheme, credentials);
+        self.call_unchecked("", |_| pending?.wait().map(drop))
     }
 
     /// Waits for the reply to [`Self::request_children`]. Errors contain `path`.
@@ -443,7 +450,7 @@ fn check_path(path: &str) -> CallResult<()> {
 }
 
 /// Refuses an empty ACL. Java's client does not send it either, and its exception has no path.
-fn check_acl(acl: &[Acl]) -> CallResult<()> {
+pub(crate) fn check_acl(acl: &[Acl]) -> CallResult<()> {
     if acl.is_empty() { Err(CallError::Keeper(ErrorCode::INVALID_ACL, None)) } else { Ok(()) }
 }
 

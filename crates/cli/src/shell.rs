@@ -8,17 +8,17 @@ pub mod manual;
 pub(crate) mod suggestion;
 
 use crate::commands::{self, CommonOptions, Context};
-use crate::formats::failure::{EXIT_INTERRUPTED, Failure, Frontend};
+use crate::formats::failure::{EXIT_INTERRUPTED, Failure};
 use crate::formats::text;
-use crate::formats::tokens;
+use crate::formats::tokens::{self, Line};
 use crate::session::{Session, Target};
 use crate::shell::editor::LineEditor;
 use crate::terminal::console::Console;
 use crate::terminal::interrupt;
 use crate::top;
-use oxkeeper_java_text::Zone;
+use oxkeeper_java_text::{Zone, bounded, os_error_text};
 use std::collections::BTreeMap;
-use std::io::{BufRead, IsTerminal};
+use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,9 +30,9 @@ pub(crate) struct Shell {
     console: Arc<Console>,
     zone: Zone,
     version: String,
-    frontend: Frontend,
-    /// The lines that were entered, by command number.
-    history: BTreeMap<i32, String>,
+    /// The lines that were entered, by command number. They are not decoded, so that `redo` finds
+    /// the same flaws.
+    history: BTreeMap<i32, Vec<u8>>,
     command_count: i32,
     /// Tokens of the last line that was not empty.
     last_tokens: Option<Vec<String>>,
@@ -51,7 +51,6 @@ impl Shell {
         session: Session,
         console: Arc<Console>,
         version: String,
-        frontend: Frontend,
         is_terminal: bool,
     ) -> Self {
         Self {
@@ -60,7 +59,6 @@ impl Shell {
             console,
             zone: Zone::local(),
             version,
-            frontend,
             history: BTreeMap::new(),
             command_count: 0,
             last_tokens: None,
@@ -71,7 +69,7 @@ impl Shell {
 
     /// Runs a single command, and returns the exit code.
     pub(crate) fn run_single(mut self, tokens: Vec<String>) -> u8 {
-        let _ = self.run(tokens);
+        let _ = self.run(Line { tokens, flaw: None });
         self.console.flush();
         self.exit_code
     }
@@ -99,21 +97,25 @@ impl Shell {
     }
 
     fn read_lines(&mut self) {
-        let mut line = Vec::new();
         loop {
-            line.clear();
             // The lock is not kept: `import -` and `set --file -` read the rest of the input.
-            let read = std::io::stdin().lock().read_until(b'\n', &mut line);
-            if matches!(read, Ok(0) | Err(_)) {
-                return;
-            }
+            let read = bounded::read_line(std::io::stdin().lock());
+            let line = match read {
+                Ok(line) if line.is_empty() => return,
+                Ok(line) => line,
+                // The script cannot continue, because the next line may never begin.
+                Err(error) => {
+                    let message = format!("Cannot read standard input: {}", os_error_text(&error));
+                    let _ = self.report(&Failure::refused(message));
+                    return;
+                }
+            };
 
             let end = line
                 .iter()
                 .rposition(|byte| !matches!(byte, b'\n' | b'\r'))
                 .map_or(0, |last| last + 1);
-            let text = text::data(&line[..end]).into_owned();
-            if self.run_line(&text).is_break() {
+            if self.run_line(&line[..end]).is_break() {
                 return;
             }
         }
@@ -124,16 +126,22 @@ impl Shell {
         interrupt::set_interactive();
 
         loop {
-            let prompt = format!(
-                "[zk: {}({}) {}] ",
-                self.target.servers,
-                text::prompt_state(self.session.state()),
-                self.command_count
-            );
-            let Some(text) = editor.read(&prompt, &self.session, &self.console) else { return };
+            let state = self.session.state_for_prompt();
+            let prompt = text::prompt(&self.target.servers, state, self.command_count);
+            let text = match editor.read(&prompt, &self.session, &self.console) {
+                None => return,
+                Some(Ok(text)) => text,
+                Some(Err(flaw)) => {
+                    let _ = self.report(&Failure::refused(flaw.to_string()));
+                    // The rest of the line must not run as a command.
+                    let Some(cleared) = editor.discard_input() else { return };
+                    editor = cleared;
+                    continue;
+                }
+            };
 
             for line in tokens::split_commands(&text) {
-                if self.run_line(line).is_break() {
+                if self.run_line(line.as_bytes()).is_break() {
                     return;
                 }
                 // Ctrl-C also cancels the commands that were pasted or typed ahead.
@@ -147,14 +155,14 @@ impl Shell {
     }
 
     /// Runs a line, and returns whether to continue.
-    fn run_line(&mut self, line: &str) -> ControlFlow<()> {
-        if line.is_empty() {
+    fn run_line(&mut self, bytes: &[u8]) -> ControlFlow<()> {
+        if bytes.is_empty() {
             return ControlFlow::Continue(());
         }
 
-        self.history.insert(self.command_count, line.to_owned());
-        let flow = match self.tokenize(line) {
-            Ok(tokens) => self.run(tokens),
+        self.history.insert(self.command_count, bytes.to_owned());
+        let flow = match self.tokenize(bytes) {
+            Ok(line) => self.run(line),
             Err(failure) => self.report(&failure),
         };
         self.command_count += 1;
@@ -162,22 +170,23 @@ impl Shell {
         flow
     }
 
-    /// Splits a line into tokens. As in zkCli, a line without tokens (a lone quote) repeats the
-    /// previous command.
-    fn tokenize(&mut self, line: &str) -> Result<Vec<String>, Failure> {
-        let tokens = tokens::split(line);
+    /// Splits a line into tokens. As in zkCli, a line without tokens (a lone quote) gets those of
+    /// the previous command. Its flaw keeps it from repeating a change.
+    fn tokenize(&mut self, bytes: &[u8]) -> Result<Line, Failure> {
+        let Line { tokens, flaw } = tokens::parse(bytes);
         if !tokens.is_empty() {
             self.last_tokens = Some(tokens);
         }
-        self.last_tokens
-            .clone()
-            .ok_or_else(|| Failure::uncaught("NullPointerException", "no command"))
+        match self.last_tokens.clone() {
+            Some(tokens) => Ok(Line { tokens, flaw }),
+            None => Err(Failure::uncaught("NullPointerException", "no command")),
+        }
     }
 
     /// Runs a command, sets the exit code, and returns whether to continue.
-    fn run(&mut self, mut tokens: Vec<String>) -> ControlFlow<()> {
-        let options = CommonOptions::take(&mut tokens);
-        if let Some(help) = manual::requested_help(&tokens, options.wants_help) {
+    fn run(&mut self, mut line: Line) -> ControlFlow<()> {
+        let options = CommonOptions::take(&mut line.tokens);
+        if let Some(help) = manual::requested_help(&line.tokens, options.wants_help) {
             self.console.line(&help);
             self.exit_code = 0;
             return ControlFlow::Continue(());
@@ -185,14 +194,17 @@ impl Shell {
 
         let was_json = self.console.is_json();
         self.console.set_json(was_json || options.is_json);
-        let flow = self.run_interruptibly(tokens);
+        let flow = self.run_interruptibly(line);
         self.console.set_json(was_json);
         flow
     }
 
-    fn run_interruptibly(&mut self, tokens: Vec<String>) -> ControlFlow<()> {
+    fn run_interruptibly(&mut self, line: Line) -> ControlFlow<()> {
+        // The command that `redo` repeats sets the exit code.
+        let is_redo = matches!(&line.tokens[..], [name, _, ..] if name == "redo");
+
         interrupt::begin_command();
-        let result = interrupt::check().map_err(Failure::from).and_then(|()| self.dispatch(tokens));
+        let result = interrupt::check().map_err(Failure::from).and_then(|()| self.dispatch(line));
         self.console.flush();
         let changes = self.session.take_changes();
 
@@ -211,7 +223,7 @@ impl Shell {
                 result.unwrap_or(flow)
             }
             Ok(flow) => {
-                if flow.is_continue() {
+                if flow.is_continue() && !is_redo {
                     self.exit_code = 0;
                 }
                 flow
@@ -234,8 +246,14 @@ impl Shell {
         }
     }
 
-    fn dispatch(&mut self, tokens: Vec<String>) -> Result<ControlFlow<()>, Failure> {
+    fn dispatch(&mut self, Line { tokens, flaw }: Line) -> Result<ControlFlow<()>, Failure> {
         let name = tokens.first().map_or("", String::as_str);
+        if let Some(flaw) = flaw
+            && (commands::is_change(name) || name == "redo")
+        {
+            return Err(Failure::refused(flaw.to_string()));
+        }
+
         match name {
             "top" => {
                 top::run(
@@ -247,8 +265,8 @@ impl Shell {
                 return Ok(ControlFlow::Continue(()));
             }
             _ if commands::find(name).is_none() => return Err(self.unknown_command(name)),
-            // zkCli's "Not connected" below has exit code 0. A script would mistake that for an
-            // empty result of these commands, so they fail instead.
+            // zkCli's "Not connected" below goes to standard output, where a script would mistake
+            // it for a result of these commands.
             "find" | "du" if !self.session.is_alive() => {
                 return Err(Failure::refused("Not connected"));
             }
@@ -259,23 +277,22 @@ impl Shell {
             _ => {}
         }
 
-        if let Some(flow) = self.run_built_in(name, &tokens)?
-            && flow.is_break()
-        {
-            return Ok(flow);
+        let built_in = self.run_built_in(name, &tokens)?;
+        if built_in.is_some_and(|flow| flow.is_break()) {
+            return Ok(ControlFlow::Break(()));
         }
 
         // zkCli checks this after built-in commands, too.
         if !self.session.is_alive() {
             self.console.line("Not connected");
-            return Ok(ControlFlow::Continue(()));
+            let is_done = built_in.is_some() || name == "close";
+            return if is_done { Ok(ControlFlow::Continue(())) } else { Err(Failure::Reported) };
         }
 
         if let Some(command) = commands::find(name) {
             let context = Context {
                 session: &self.session,
                 target: &self.target,
-                frontend: self.frontend,
                 console: &self.console,
                 zone: &self.zone,
                 version: &self.version,
@@ -307,7 +324,8 @@ impl Shell {
             ("redo", Some(number)) => return self.redo(number).map(Some),
             ("history", _) => {
                 for number in (self.command_count - HISTORY_SHOWN).max(0)..=self.command_count {
-                    let line = self.history.get(&number).map_or("null", String::as_str);
+                    let line =
+                        self.history.get(&number).map_or("null".into(), |line| text::data(line));
                     self.console.line(&format!("{number} - {line}"));
                 }
             }
@@ -339,12 +357,12 @@ impl Shell {
         let is_earlier_command = number < self.command_count;
         let line = if is_earlier_command { self.history.get(&number).cloned() } else { None };
         let line = line.ok_or_else(|| Failure::refused("Command index out of range"))?;
-        let tokens = self.tokenize(&line)?;
-        if tokens.first().is_some_and(|name| name == "redo") {
+        let repeated = self.tokenize(&line)?;
+        if repeated.tokens.first().is_some_and(|name| name == "redo") {
             return Err(Failure::refused("No redoing redos"));
         }
 
         self.history.insert(self.command_count, line);
-        Ok(self.run(tokens))
+        Ok(self.run(repeated))
     }
 }

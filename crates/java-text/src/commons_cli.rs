@@ -165,6 +165,12 @@ impl Parsed {
         let (_, value) = self.options.iter().find(|(given, _)| *given == name)?;
         value.as_deref()
     }
+
+    /// Returns an option that was given with different values, of which only the first counts.
+    pub fn conflicting_option(&self) -> Option<&'static str> {
+        let mut options = self.options.iter();
+        options.find(|(name, value)| self.value(name) != value.as_deref()).map(|(name, _)| *name)
+    }
 }
 
 /// Why a command line is invalid. It is displayed as the message of Commons CLI's exception.

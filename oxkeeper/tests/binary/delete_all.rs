@@ -11,7 +11,7 @@ const CLI: &str = "cli";
 const ZKCLI: &str = "org.apache.zookeeper.ZooKeeperMain";
 
 #[test]
-fn batches_fit_the_request_limit_and_only_zkcli_hides_a_failure() {
+fn batches_fit_the_request_limit_and_an_incomplete_deletion_fails() {
     let mut ensemble = Ensemble::new();
     let port = ensemble.address(1).port();
     ensemble.configure(1, 0, &format!("clientPort={port}"));
@@ -36,7 +36,7 @@ fn batches_fit_the_request_limit_and_only_zkcli_hides_a_failure() {
         (output.status.code(), String::from_utf8_lossy(&output.stderr).contains("Failed to delete"))
     };
     assert_eq!(delete_all(CLI, "", "/zookeeper"), (Some(1), true));
-    assert_eq!(delete_all(ZKCLI, "", "/zookeeper"), (Some(0), true));
+    assert_eq!(delete_all(ZKCLI, "", "/zookeeper"), (Some(1), true));
     assert_eq!(delete_all(CLI, &chroot, "/a"), (Some(0), false));
     assert!(client.get(&format!("{chroot}/a"), false).is_err());
     assert!(!ensemble.expect(1, "hlth", "findings").contains("request-size"));

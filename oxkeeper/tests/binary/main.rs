@@ -19,9 +19,12 @@ mod released_files;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod running_server;
 mod shell;
+mod shell_refusals;
+mod size_limits;
 mod smoke;
 mod status;
 mod stopped_log_reader;
+mod time_zones;
 mod timestamps;
 mod wrong_tree;
 

@@ -8,13 +8,13 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 use tempfile::TempDir;
 
-struct Fixture {
-    server: Server,
-    directory: TempDir,
+pub(crate) struct Fixture {
+    pub server: Server,
+    pub directory: TempDir,
 }
 
 impl Fixture {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let server = Server::start(crate::binary(), directory.path(), LOOPBACK_ONLY).unwrap();
         let fixture = Self { server, directory };
@@ -22,12 +22,12 @@ impl Fixture {
         fixture
     }
 
-    fn write(&self, name: &str, bytes: &[u8]) {
+    pub(crate) fn write(&self, name: &str, bytes: &[u8]) {
         fs::write(self.directory.path().join(name), bytes).unwrap();
     }
 
     /// Checks the exit code, and returns standard output followed by standard error.
-    fn run(&self, line: &str, code: i32) -> String {
+    pub(crate) fn run(&self, line: &str, code: i32) -> String {
         let input = File::open(self.directory.path().join("stdin")).unwrap();
         let mut command = Command::new(crate::binary());
         command.args(line.split_whitespace()).current_dir(&self.directory).stdin(input);
@@ -37,11 +37,11 @@ impl Fixture {
         text
     }
 
-    fn cli(&self, line: &str, code: i32) -> String {
+    pub(crate) fn cli(&self, line: &str, code: i32) -> String {
         self.run(&format!("cli -server {} {line}", self.server.address), code)
     }
 
-    fn expect(&self, cases: &[(&str, i32, &str)]) {
+    pub(crate) fn expect(&self, cases: &[(&str, i32, &str)]) {
         for (line, code, part) in cases {
             let text = self.cli(line, *code);
             assert!(text.contains(part), "{line}: {text}");

@@ -3,19 +3,20 @@
 use super::{Arguments, Context, walk};
 use crate::formats::export::acl_json;
 use crate::formats::failure::{CallError, Failure};
-use crate::formats::text;
+use crate::formats::{acl, text};
+use crate::session::check_acl;
 use crate::terminal::interrupt;
 use oxkeeper_driver::{Acl, ZooKeeper};
+use oxkeeper_proto::ErrorCode;
 use serde_json::json;
 
-/// Parses an ACL. Invalid parts are left out, and reported on standard error.
-pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
-    let mut warnings = Vec::new();
-    let acl = text::parse_acl(acl, &mut warnings);
-    for warning in &warnings {
-        context.console.error(warning);
-    }
-    acl
+/// Parses an ACL. If a part is malformed, it reports that on standard error and returns the empty
+/// ACL, which the session refuses to send.
+pub(super) fn parse(context: &Context<'_>, text: &str) -> Vec<Acl> {
+    acl::parse(text).unwrap_or_else(|errors| {
+        context.console.error(&errors.join("\n"));
+        Vec::new()
+    })
 }
 
 /// Returns whether the server has hidden the password hash, as it does without ADMIN permission.
@@ -41,20 +42,9 @@ pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
 pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let acl = parse(context, arguments.operand(2));
-    let version = text::version(arguments.parsed.value("v"))?;
-
+    let version = arguments.version()?;
     if arguments.parsed.has("R") {
-        return walk::visit(context.session, path, false, &mut |path| {
-            match context.session.set_acl(path, &acl, version) {
-                Ok(_) => Ok(()),
-                // zkCli continues, and prints the errors without newlines.
-                Err(error @ CallError::Keeper(..)) if !interrupt::is_pending() => {
-                    context.console.print(&error.text());
-                    Ok(())
-                }
-                Err(error) => Err(error.into()),
-            }
-        });
+        return set_acl_recursively(context, path, &acl, version);
     }
 
     let stat = context.session.set_acl(path, &acl, version)?;
@@ -66,10 +56,48 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     Ok(())
 }
 
+/// Runs `setAcl -R`. As in zkCli, it continues after a znode that the server refuses.
+fn set_acl_recursively(
+    context: &Context<'_>,
+    root: &str,
+    acl: &[Acl],
+    version: i32,
+) -> Result<(), Failure> {
+    check_acl(acl)?;
+
+    let mut is_complete = true;
+    walk::visit(context.session, root, false, &mut |path| {
+        match context.session.set_acl(path, acl, version) {
+            Ok(_) => {}
+            Err(error @ CallError::Keeper(..)) if !interrupt::is_pending() => {
+                // A znode that was deleted meanwhile needs no ACL.
+                is_complete &= error.is(ErrorCode::NO_NODE);
+                if context.console.is_json() {
+                    context.console.failure(&error.into());
+                } else {
+                    // zkCli prints the errors without newlines.
+                    context.console.print(&error.text());
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    })?;
+    if is_complete { Ok(()) } else { Err(Failure::Reported) }
+}
+
 pub(super) fn add_auth(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     // Without credentials Java sends null, which servers treat as empty.
-    context.session.add_auth(arguments.operand(1), arguments.operand(2).as_bytes());
-    Ok(())
+    let result = context.session.add_auth(arguments.operand(1), arguments.operand(2).as_bytes());
+    match result {
+        // zkCli reports a refusal only as an event.
+        Err(error)
+            if error.is(ErrorCode::AUTH_FAILED) && context.console.prints_session_events() =>
+        {
+            Err(Failure::Reported)
+        }
+        result => Ok(result?),
+    }
 }
 
 pub(super) fn who_am_i(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {

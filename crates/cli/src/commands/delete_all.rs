@@ -1,7 +1,7 @@
 //! Deletes subtrees, and counts the deleted znodes for the report after a signal.
 
 use super::{Arguments, Context, walk};
-use crate::formats::failure::{CallError, Failure, Frontend};
+use crate::formats::failure::{CallError, Failure};
 use crate::formats::path;
 use crate::formats::text;
 use crate::session::{ANY_VERSION, CallResult, Session};
@@ -67,13 +67,7 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     if context.console.is_json() {
         context.console.value(&json!({"deleted": root, "count": count, "complete": is_complete}));
     }
-    match context.frontend {
-        _ if is_complete => {}
-        // ZooKeeper's zkCli reports this failure with the exit code 0.
-        Frontend::ZkCli => context.console.error(INCOMPLETE),
-        Frontend::Oxkeeper => return Err(Failure::refused(INCOMPLETE)),
-    }
-    Ok(())
+    if is_complete { Ok(()) } else { Err(Failure::refused(INCOMPLETE)) }
 }
 
 /// Divides the paths into batches of at most `max_count`, whose requests have at most `max_bytes`.

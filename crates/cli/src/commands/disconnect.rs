@@ -8,6 +8,7 @@ use crate::terminal::interrupt;
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, ClosedConnections, HasEnded};
 use oxkeeper_admin_api::to_value;
 use serde::de::DeserializeOwned;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// Interval at which the server is asked whether the session is closed.
@@ -36,12 +37,15 @@ fn closed_lines(response: &ClosedConnections) -> Vec<String> {
 }
 
 pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let response = send_request(
-        context,
-        &ClientAdminRequest::Disconnect { target: arguments.operand(1).to_owned() },
-    )?;
+    let target = arguments.operand(1);
+    let response =
+        send_request(context, &ClientAdminRequest::Disconnect { target: target.to_owned() })?;
     context.print_result(|| closed_lines(&response).join("\n"), || to_value(&response));
-    Ok(())
+
+    // A server that has not answered may have a matching connection. Only an address without a port
+    // can match more than one.
+    let may_match_more = target.trim().trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    if may_match_more && !response.missing.is_empty() { Err(Failure::Reported) } else { Ok(()) }
 }
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {

@@ -2,10 +2,10 @@
 //! byte order mark, UTF-16 and other line breaks are accepted.
 
 use super::json_objects::{MAX_OBJECT_BYTES, Objects, ReadError};
+use crate::formats::acl;
 use crate::formats::export::{FORMAT, FORMAT_VERSION, Kind, Node};
 use crate::formats::failure::Failure;
 use crate::formats::path::{self, PathError};
-use crate::formats::text;
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
@@ -104,13 +104,7 @@ fn parse_acl_entry(value: &Value) -> Option<Acl> {
     let id = value["id"].as_str()?;
     let letters = value["perms"].as_str()?;
 
-    // Only the permissions are parsed, so any scheme and id will do.
-    let mut warnings = Vec::new();
-    let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut warnings);
-    if !warnings.is_empty() {
-        return None;
-    }
-    let perms = parsed.first()?.perms;
+    let perms = letters.chars().try_fold(0, |all, letter| Some(all | acl::permission(letter)?))?;
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 

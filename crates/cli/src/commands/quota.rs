@@ -97,10 +97,7 @@ fn quota_path(path: &str) -> String {
 
 pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
-    let invalid = |message: &str| {
-        context.console.error(message);
-        Ok(())
-    };
+    let invalid = |message: &str| Err(Failure::refused(message));
     if path.starts_with(QUOTA) {
         return invalid("cannot set a quota under the path: /zookeeper/quota");
     }

@@ -165,7 +165,7 @@ pub(super) fn sync(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
         }
     };
     context.print_result(text, || json!({"path": path, "rc": code.0}));
-    Ok(())
+    if code == ErrorCode::OK { Ok(()) } else { Err(Failure::Reported) }
 }
 
 pub(super) fn version(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {

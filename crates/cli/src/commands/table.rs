@@ -32,6 +32,7 @@ const fn built_in(
         option_help: &[],
         switches: &[],
         arity: Arity::Ignored,
+        is_change: false,
         explains_options: false,
         run: None,
     }
@@ -53,6 +54,19 @@ const fn command(
         run: Some(run),
         ..built_in(name, about, arguments, example)
     }
+}
+
+/// Like [`command`], for one that changes znodes, sessions, watches or a file.
+const fn change(
+    name: &'static str,
+    about: &'static str,
+    arguments: &'static str,
+    example: &'static str,
+    options: &'static [CliOption],
+    arity: Arity,
+    run: Run,
+) -> Command {
+    Command { is_change: true, ..command(name, about, arguments, example, options, arity, run) }
 }
 
 const STAT: CliOption = flag("s", "Also print the metadata of the znode");
@@ -132,7 +146,7 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
     ),
     built_in("quit", "Close the session and exit", "", "quit"),
     built_in("redo", "Repeat a command from the history", "cmdno", "redo 3"),
-    command(
+    change(
         "addWatch",
         "Add a persistent watch",
         "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is \
@@ -145,13 +159,13 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
         Arity::Exactly(2),
         watch::add_watch,
     ),
-    command(
+    change(
         "addauth",
         "Authenticate this connection",
         "scheme auth",
         "addauth digest alice:PASSWORD",
         &[],
-        Arity::AtLeast(2),
+        Arity::Between(2, 3),
         acl::add_auth,
     ),
     command("close", "Close the session", "", "close", &[], Arity::Ignored, write::close),
@@ -168,42 +182,42 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
         Arity::Any,
         configuration::config,
     ),
-    command(
+    change(
         "create",
         "Create a znode",
         "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
         "create -p /app/config \"retries=3\"",
         CREATE,
-        Arity::AtLeast(2),
+        Arity::Between(2, 4),
         write::create,
     ),
-    command(
+    change(
         "delete",
         "Delete a znode without children",
         "[-v version] path",
         "delete -v 3 /app/config",
         &[value("v", "Fail unless the data has this version")],
-        Arity::AtLeast(2),
+        Arity::Versioned(2),
         write::delete,
     ),
-    command(
+    change(
         "deleteall",
         "Delete a znode and its subtree",
         "path [-b batch size]",
         "deleteall /app/cache",
         &[value("b", "Delete this many znodes per transaction; the default is 1000")],
-        Arity::AtLeast(2),
+        Arity::Between(2, 2),
         delete_all::delete_all,
     ),
     Command {
         options: OptionTable { rows: DELETE_QUOTA, exclusivity: Exclusivity::AtMostOne },
-        ..command(
+        ..change(
             "delquota",
             "Remove a quota",
             "[-n|-b|-N|-B] path",
             "delquota -N /app",
             &[],
-            Arity::AtLeast(2),
+            Arity::Between(2, 2),
             quota::delete_quota,
         )
     },
@@ -276,38 +290,38 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
             read::ls,
         )
     },
-    command(
+    change(
         "reconfig",
         "Add, remove or replace members of the ensemble",
         RECONFIG_ARGUMENTS,
         "reconfig -add \"server.4=zk4:2888:3888;2181\"",
         RECONFIG,
-        Arity::Any,
+        Arity::Between(1, 1),
         configuration::reconfig,
     ),
-    command(
+    change(
         "removewatches",
         "Remove watches from a znode",
         "path [-c|-d|-a] [-l]",
         "removewatches /app/config -d",
         REMOVE_WATCHES,
-        Arity::AtLeast(2),
+        Arity::Between(2, 2),
         watch::remove_watches,
     ),
     Command {
         explains_options: true,
         switches: &[value("file", "Take the data from this file, or from standard input with -")],
-        ..command(
+        ..change(
             "set",
             "Set the data of a znode",
             "path data [-s] [-v version] [-b]",
             "set -v 3 /app/config \"retries=5\"",
             SET,
-            Arity::AtLeast(3),
+            Arity::Versioned(3),
             write::set,
         )
     },
-    command(
+    change(
         "setAcl",
         "Set the ACL of a znode",
         "[-s] [-v version] [-R] path acl",
@@ -317,7 +331,7 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
             value("v", "Fail unless the ACL has this version"),
             flag("R", "Also set the ACL of all descendants"),
         ],
-        Arity::AtLeast(3),
+        Arity::Between(3, 3),
         acl::set_acl,
     ),
     Command {
@@ -328,13 +342,13 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
             ("N", "Reject writes above this many znodes, if the server has enforceQuota=true"),
             ("B", "Reject writes above this many bytes, if the server has enforceQuota=true"),
         ],
-        ..command(
+        ..change(
             "setquota",
             "Limit znodes or bytes below a path",
             "-n|-b|-N|-B val path",
             "setquota -N 10000 /app",
             &[],
-            Arity::AtLeast(2),
+            Arity::Between(2, 2),
             quota::set_quota,
         )
     },
@@ -398,16 +412,16 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         Arity::AtLeast(2),
         read::ls2,
     ),
-    command(
+    change(
         "rmr",
         "Delete a subtree one znode at a time, as in ZooKeeper 3.4 and 3.5",
         "path",
         "rmr /app/cache",
         &[],
-        Arity::AtLeast(2),
+        Arity::Between(2, 2),
         delete_all::rmr,
     ),
-    command(
+    change(
         "disconnect",
         "Close the connections of a session or an address, on any server",
         "session|address[:port]",
@@ -444,7 +458,7 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
     ),
     Command {
         explains_options: true,
-        ..command(
+        ..change(
             "endsession",
             "Close another client's session, after giving the client time to notice the disconnect",
             "[-f] session",
@@ -456,13 +470,13 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
     },
     Command {
         explains_options: true,
-        ..command(
+        ..change(
             "export",
             "Write a subtree as JSON",
             "[-e] [-m] path [file]",
             "export /app app.json",
             &[flag("e", "Include ephemeral znodes (import skips them)"), MASKED],
-            Arity::AtLeast(2),
+            Arity::Between(2, 3),
             subtree::export,
         )
     },
@@ -477,7 +491,7 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
                 "Skip /keeper: znodes copied from ClickHouse Keeper make ClickHouse hang",
             ),
         ],
-        ..command(
+        ..change(
             "import",
             "Import an exported subtree",
             "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] \

@@ -42,11 +42,14 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
         ("d", WatchesToRemove::Data),
         ("p", WatchesToRemove::Persistent),
         ("r", WatchesToRemove::PersistentRecursive),
+        ("a", WatchesToRemove::Any),
     ];
-    let which = kinds
-        .iter()
-        .find(|(name, _)| options.has(name))
-        .map_or(WatchesToRemove::Any, |(_, which)| *which);
+    let mut chosen = kinds.iter().filter(|(name, _)| options.has(name));
+    let which = chosen.next().map_or(WatchesToRemove::Any, |(_, which)| *which);
+    if chosen.next().is_some() {
+        return Err(Failure::refused("Use only one of -c, -d, -p, -r and -a"));
+    }
+
     Ok(context.session.remove_watches(arguments.operand(1), which, options.has("l"))?)
 }
 
@@ -111,7 +114,7 @@ impl Reporter<'_> {
         }
 
         let mut seen = 0;
-        while count.is_none_or(|count| seen < count) {
+        while count.is_none_or(|count| seen < count) && !self.context.console.has_lost_reader() {
             interrupt::check()?;
             let event = match events.recv_timeout(interrupt::POLL_INTERVAL) {
                 Ok(event) => event,

@@ -157,7 +157,7 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
         None if is_base64 => decode_base64(arguments.operand(2))?,
         None => arguments.operand(2).as_bytes().to_vec(),
     };
-    let version = text::version(arguments.parsed.value("v"))?;
+    let version = arguments.version()?;
 
     // Only `--file` adds the size hint, so that the message otherwise equals zkCli's.
     let hinted_bytes = if file.is_some() { data.len() } else { 0 };
@@ -259,7 +259,7 @@ pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         context.console.error(advice);
     }
 
-    let version = text::version(arguments.parsed.value("v"))?;
+    let version = arguments.version()?;
     let path = arguments.operand(1);
     context.session.delete(path, version)?;
     if context.console.is_json() {

@@ -18,15 +18,6 @@ pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 /// Data of this length or more are near the default `jute.maxbuffer`.
 pub(crate) const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
-/// The name under which the client was started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Frontend {
-    /// `oxkeeper cli`.
-    Oxkeeper,
-    /// `zkCli.sh`, which keeps ZooKeeper's exit code even where that hides a failure.
-    ZkCli,
-}
-
 /// An error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -44,6 +35,8 @@ pub(crate) enum Failure {
     Uncaught(String),
     /// A signal has stopped the command. The text says what was done and what is unknown.
     Interrupted(String),
+    /// The command has printed zkCli's message already, and exits with 1. A shell continues.
+    Reported,
 }
 
 impl From<ParseError> for Failure {
@@ -110,6 +103,7 @@ impl Failure {
             Self::Refused { message, .. } => message.clone(),
             Self::Interrupted(summary) => format!("{INTERRUPTED_MESSAGE}. {summary}."),
             Self::Uncaught(exception) => format!("Exception in thread \"main\" {exception}"),
+            Self::Reported => String::new(),
         }
     }
 
@@ -117,7 +111,7 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Refused { exit_code, .. } => *exit_code,
-            Self::Uncaught(_) => 1,
+            Self::Uncaught(_) | Self::Reported => 1,
             Self::Interrupted(_) => EXIT_INTERRUPTED,
         }
     }

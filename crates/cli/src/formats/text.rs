@@ -35,7 +35,7 @@ pub fn permissions(bits: i32) -> String {
     PERMISSIONS.iter().filter(|(_, bit)| bits & bit != 0).map(|(letter, _)| *letter).collect()
 }
 
-const PERMISSIONS: [(char, i32); 5] = [
+pub(super) const PERMISSIONS: [(char, i32); 5] = [
     ('c', perms::CREATE),
     ('d', perms::DELETE),
     ('r', perms::READ),
@@ -46,30 +46,6 @@ const PERMISSIONS: [(char, i32); 5] = [
 /// Formats an entry of an ACL as two lines.
 pub(crate) fn acl_entry(entry: &Acl) -> String {
     format!("'{},'{}\n: {}", entry.scheme, entry.id, permissions(entry.perms))
-}
-
-/// Parses `scheme:id:permissions,...`, where the id may contain colons. Invalid entries and unknown
-/// letters are left out, and reported in `warnings`.
-pub(crate) fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
-    let mut acl = Vec::new();
-    for entry in java_split(text, ',') {
-        let parts =
-            entry.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
-        let Some((scheme, (id, letters))) = parts else {
-            warnings.push(format!("{entry} does not have the form scheme:id:perm"));
-            continue;
-        };
-
-        let mut bits = 0;
-        for letter in letters.chars() {
-            match PERMISSIONS.iter().find(|(known, _)| *known == letter) {
-                Some((_, bit)) => bits |= bit,
-                None => warnings.push(format!("Unknown perm type: {letter}")),
-            }
-        }
-        acl.push(Acl { perms: bits, scheme: scheme.to_owned(), id: id.to_owned() });
-    }
-    acl
 }
 
 /// Splits a text as Java's `String.split` does: without empty pieces at the end, except for an
@@ -207,8 +183,20 @@ pub(crate) fn event_state(state: State) -> &'static str {
     }
 }
 
+/// Formats the prompt of the shell.
+pub(crate) fn prompt(servers: &str, state: State, command_number: i32) -> String {
+    format!("[zk: {servers}({}) {command_number}] ", prompt_state(state))
+}
+
+/// Replaces the session's state in a [`prompt`].
+pub(crate) fn update_prompt(prompt: &mut String, state: State) {
+    if let Some((open, close)) = prompt.rfind('(').zip(prompt.rfind(')')) {
+        prompt.replace_range(open + 1..close, prompt_state(state));
+    }
+}
+
 /// Returns the name of a session's state in Java's prompt.
-pub(crate) fn prompt_state(state: State) -> &'static str {
+fn prompt_state(state: State) -> &'static str {
     match state {
         State::Connected => "CONNECTED",
         State::ReadOnly => "CONNECTEDREADONLY",
@@ -255,23 +243,10 @@ mod tests {
     }
 
     #[test]
-    fn acls_are_read_and_printed() {
-        let mut warnings = Vec::new();
-        let acl = parse_acl(
-            "world:anyone:r,digest:a:b=:cdrwa,nonsense,ip:1.2.3.4:rx,,a:b",
-            &mut warnings,
-        );
-        let shown: Vec<String> = acl.iter().map(acl_entry).collect();
-        assert_eq!(shown, ["'world,'anyone\n: r", "'digest,'a:b=\n: cdrwa", "'ip,'1.2.3.4\n: r"]);
-        assert_eq!(
-            warnings,
-            [
-                "nonsense does not have the form scheme:id:perm",
-                "Unknown perm type: x",
-                " does not have the form scheme:id:perm",
-                "a:b does not have the form scheme:id:perm"
-            ]
-        );
+    fn state_in_a_prompt_is_updated() {
+        let mut shown = prompt("h:1/a(b)", State::Associating, 7);
+        update_prompt(&mut shown, State::Connected);
+        assert_eq!(shown, "[zk: h:1/a(b)(CONNECTED) 7] ");
     }
 
     #[test]

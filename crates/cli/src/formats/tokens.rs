@@ -1,43 +1,79 @@
 //! Splits a line into tokens as zkCli does: at whitespace, except within quotes around a whole
 //! token. There are no escapes.
 
+use oxkeeper_proto::java_string;
+
 /// Returns whether a character is whitespace, as `\s` in Java's regular expressions.
 fn is_java_whitespace(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\u{b}' | '\u{c}' | '\r')
 }
 
+/// The tokens of an input line.
+#[derive(Debug, Default)]
+pub(crate) struct Line {
+    pub tokens: Vec<String>,
+    /// Why the tokens may differ from what the user meant.
+    pub flaw: Option<Flaw>,
+}
+
+/// A mistake in a line that zkCli ignores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Flaw {
+    #[error(
+        "Unclosed quote; the command was not run. Close it on the same line, or put the word in \
+         quotes of the other kind."
+    )]
+    UnclosedQuote,
+    #[error(
+        "The line is not valid UTF-8; the command was not run. Convert the input, or write binary \
+         data with `set -b` or `set --file`."
+    )]
+    InvalidText,
+}
+
+/// Decodes a line as Java does, and splits it into tokens.
+pub(crate) fn parse(bytes: &[u8]) -> Line {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => split(text),
+        Err(_) => Line { flaw: Some(Flaw::InvalidText), ..split(&java_string::decode(bytes)) },
+    }
+}
+
 /// Splits a line into tokens, with two quirks of zkCli. A line of only whitespace has one token,
 /// its last character. An unclosed quote is skipped, except after whitespace that no earlier token
 /// has consumed: it then starts a token that includes the last of that whitespace.
-pub(crate) fn split(line: &str) -> Vec<String> {
-    let characters: Vec<char> = line.chars().collect();
-    let mut tokens = Vec::new();
+pub(crate) fn split(text: &str) -> Line {
+    let skip_whitespace =
+        |from: usize| text.len() - text[from..].trim_start_matches(is_java_whitespace).len();
+    let bare_end =
+        |from: usize| text[from..].find(is_java_whitespace).map_or(text.len(), |end| from + end);
+
+    let mut line = Line::default();
     let mut at = 0;
-    while at < characters.len() {
-        let first = at + characters[at..].iter().take_while(|c| is_java_whitespace(**c)).count();
-        let bare_end = |from: usize| {
-            from + characters[from..].iter().take_while(|c| !is_java_whitespace(**c)).count()
-        };
+    while at < text.len() {
+        let first = skip_whitespace(at);
         // `token` is the range of the token's text, and `end` the index after any closing quote.
-        let (token, end) = match characters.get(first) {
-            Some(&quote @ ('"' | '\'')) => {
-                match characters[first + 1..].iter().position(|c| *c == quote) {
-                    Some(length) => (first + 1..first + 1 + length, first + length + 2),
-                    None if first > at => (first - 1..bare_end(first), bare_end(first)),
-                    None => {
+        // Quotes and whitespace have one byte each.
+        let (token, end) = match text[first..].chars().next() {
+            Some(quote @ ('"' | '\'')) => match text[first + 1..].find(quote) {
+                Some(length) => (first + 1..first + 1 + length, first + length + 2),
+                None => {
+                    line.flaw = Some(Flaw::UnclosedQuote);
+                    if first == at {
                         at += 1;
                         continue;
                     }
+                    (first - 1..bare_end(first), bare_end(first))
                 }
-            }
+            },
             Some(_) => (first..bare_end(first), bare_end(first)),
             None => (first - 1..first, first),
         };
 
-        tokens.push(characters[token].iter().collect());
-        at = end + characters[end..].iter().take_while(|c| is_java_whitespace(**c)).count();
+        line.tokens.push(text[token].to_owned());
+        at = skip_whitespace(end);
     }
-    tokens
+    line
 }
 
 /// Splits pasted text into commands, at each line break that is not inside a quoted token.
@@ -97,7 +133,20 @@ mod tests {
             ("'", &[]),
             ("get /ü", &["get", "/ü"]),
         ] {
-            assert_eq!(split(line), tokens, "{line:?}");
+            assert_eq!(split(line).tokens, tokens, "{line:?}");
         }
+    }
+
+    #[test]
+    fn only_unclosed_quotes_at_the_start_of_a_word_and_invalid_text_are_flaws() {
+        for line in
+            ["set /a it's", "set /a 5\"", "set /a \"it's\"", "set /a '\"'", "set /a \u{fffd}"]
+        {
+            assert_eq!(parse(line.as_bytes()).flaw, None, "{line}");
+        }
+        for line in ["'", " 'a", "set /a \"b", "set /a 'b\"", "set /a \"b\"\""] {
+            assert_eq!(parse(line.as_bytes()).flaw, Some(Flaw::UnclosedQuote), "{line}");
+        }
+        assert_eq!(parse(b"set /a caf\xe9").flaw, Some(Flaw::InvalidText));
     }
 }

@@ -18,11 +18,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+/// How long after the start of a session the shell's prompt waits for the connection.
+const PROMPT_WAIT: Duration = Duration::from_secs(1);
+
 /// Follows the events and the log of a session until it has a connection.
 pub(crate) struct InitialConnect {
     progress: Mutex<Progress>,
     changed: Condvar,
     console: Arc<Console>,
+    start: Instant,
 }
 
 #[derive(Default)]
@@ -89,7 +93,7 @@ impl Progress {
 impl InitialConnect {
     /// Creates the state of a session that has not tried yet.
     pub(crate) fn new(console: Arc<Console>) -> Self {
-        Self { progress: Mutex::default(), changed: Condvar::new(), console }
+        Self { progress: Mutex::default(), changed: Condvar::new(), console, start: Instant::now() }
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
@@ -163,6 +167,13 @@ impl InitialConnect {
             self.report(&mut progress);
         }
         progress.has_connected
+    }
+
+    /// Waits briefly for the first connection, so that the prompt can show it.
+    pub(crate) fn wait_for_prompt(&self) {
+        drop(self.wait_until(self.progress(), |progress| {
+            progress.have_all_failed || self.start.elapsed() >= PROMPT_WAIT
+        }));
     }
 
     /// Waits for a connection, the end of the session, a signal, or the condition.

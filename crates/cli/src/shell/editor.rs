@@ -2,6 +2,7 @@
 
 use crate::commands;
 use crate::formats::path;
+use crate::formats::tokens::Flaw;
 use crate::session::{Session, sort};
 use crate::terminal::console::{Console, EditedLine};
 use crate::terminal::files;
@@ -15,6 +16,7 @@ use rustyline::history::DefaultHistory;
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor};
 use signal_hook::consts::SIGINT;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -51,7 +53,7 @@ impl LineEditor {
         prompt: &str,
         session: &Arc<Session>,
         console: &Arc<Console>,
-    ) -> Option<String> {
+    ) -> Option<Result<String, Flaw>> {
         let helper = PathHelper {
             session: session.clone(),
             console: console.clone(),
@@ -68,9 +70,12 @@ impl LineEditor {
         match read {
             Err(ReadlineError::Interrupted) => {
                 console.error("To leave the shell, type quit or press Ctrl-D.");
-                Some(String::new())
+                Some(Ok(String::new()))
             }
-            read => read.ok(),
+            Err(ReadlineError::Io(error)) if error.kind() == ErrorKind::InvalidData => {
+                Some(Err(Flaw::InvalidText))
+            }
+            read => read.ok().map(Ok),
         }
     }
 }

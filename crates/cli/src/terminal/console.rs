@@ -22,6 +22,11 @@ use std::sync::mpsc::Sender;
 /// The bytes that go to a terminal between two checks for Ctrl-C.
 const CHUNK_BYTES: usize = 4096;
 
+/// Whether the process continues after the reader of standard output has finished.
+static CONTINUES_WITHOUT_READER: AtomicBool = AtomicBool::new(false);
+/// Whether the reader of standard output has finished.
+static HAS_LOST_READER: AtomicBool = AtomicBool::new(false);
+
 /// Standard output and standard error.
 pub(crate) struct Console {
     streams: Mutex<Streams>,
@@ -58,9 +63,25 @@ impl Console {
         self.is_json.load(Ordering::Relaxed)
     }
 
+    /// Returns whether events of the session, such as `AuthFailed`, are printed.
+    pub(crate) fn prints_session_events(&self) -> bool {
+        self.prints_watches.load(Ordering::Relaxed) && !self.is_json()
+    }
+
     /// Returns whether both output streams are a terminal, so that no script depends on them.
     pub(crate) fn is_read_by_a_person(&self) -> bool {
         self.prints_to_terminal && std::io::stderr().is_terminal()
+    }
+
+    /// Discards the output instead of exiting once its reader has finished, as Java's client does.
+    /// Otherwise `| head` or `| grep -q` would stop a script's writes, with exit code 0.
+    pub(crate) fn continue_without_reader(&self) {
+        CONTINUES_WITHOUT_READER.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the output is being discarded.
+    pub(crate) fn has_lost_reader(&self) -> bool {
+        HAS_LOST_READER.load(Ordering::Relaxed)
     }
 
     /// Chooses JSON or text.
@@ -139,6 +160,7 @@ impl Console {
     pub(crate) fn failure(&self, failure: &Failure) {
         let message = failure.message();
         let text = match failure {
+            Failure::Reported => return,
             _ if !self.is_json() => message,
             Failure::Refused { error: Some((code, path)), .. } => {
                 json!({"error": code.name(), "code": code.0, "path": path, "message": message})
@@ -185,6 +207,9 @@ impl Console {
                 format!("\nWATCHER::\n\n{}\n", text::event(&event))
             };
 
+            if let Some(editing) = &mut streams.editing {
+                text::update_prompt(&mut editing.prompt, event.state);
+            }
             let (before, after) =
                 streams.editing.as_ref().map_or_else(Default::default, EditedLine::around);
             let text = self.escape(text.as_bytes());
@@ -236,14 +261,20 @@ pub(crate) fn event_json(event: &Event) -> Value {
 }
 
 /// Exits if the output cannot be written. The exit code is 0 if its reader has finished (`oxkeeper
-/// cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full disk.
+/// cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full disk. See also
+/// [`Console::continue_without_reader`].
 fn ok_or_exit(written: std::io::Result<()>) {
     match written {
         Ok(()) => {}
         // Ctrl-C also kills the reader of a pipe. Exiting here would lose the interrupted command's
         // report on standard error, and its exit status.
         Err(_) if interrupt::is_pending() => {}
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => {
+            if !CONTINUES_WITHOUT_READER.load(Ordering::Relaxed) {
+                process::exit(0);
+            }
+            HAS_LOST_READER.store(true, Ordering::Relaxed);
+        }
         Err(error) => {
             let _ =
                 writeln!(std::io::stderr(), "Cannot write the output: {}", os_error_text(&error));

@@ -254,7 +254,7 @@ mod tests {
     const NOW_MS: i64 = 1000 * DAY_MS;
 
     fn parse(line: &str) -> Result<Expression, Failure> {
-        Expression::parse(&tokens::split(line), NOW_MS)
+        Expression::parse(&tokens::split(line).tokens, NOW_MS)
     }
 
     fn outcome(line: &str, stat: Option<Stat>) -> Option<bool> {

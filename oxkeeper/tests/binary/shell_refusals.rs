@@ -1,0 +1,115 @@
+//! The shell does all that it was told, or exits with 1.
+
+use crate::shell::Fixture;
+use std::fs::File;
+use std::process::Command;
+
+/// Returns a server with `/a`, `/a/child` and `/b`, which all have data version 0.
+fn fixture() -> Fixture {
+    let fixture = Fixture::new();
+    script(&fixture, b"create /a old\ncreate /a/child old\ncreate /b old\n", 0);
+    fixture
+}
+
+fn script(fixture: &Fixture, lines: &[u8], code: i32) -> String {
+    fixture.write("stdin", lines);
+    fixture.cli("", code)
+}
+
+#[test]
+fn malformed_changes_are_refused_and_change_nothing() {
+    const SURPLUS: &str = "Too many arguments";
+    let fixture = fixture();
+    let state = || ["export /", "export /zookeeper"].map(|line| fixture.cli(line, 0));
+    let before = state();
+
+    for (line, message) in [
+        (&b"create /c data world:anyone:r more"[..], SURPLUS),
+        (b"set /a hello world", SURPLUS),
+        (b"set /a hello 0 0", SURPLUS),
+        (b"delete /b /a/child", SURPLUS),
+        (b"deleteall /a /b", SURPLUS),
+        (b"rmr /a /b", SURPLUS),
+        (b"setAcl /a world:anyone:r ip:127.0.0.1:a", SURPLUS),
+        (b"setquota -n 5 /a /b", SURPLUS),
+        (b"delquota /a /b", SURPLUS),
+        (b"reconfig -remove 1 2", SURPLUS),
+        (b"removewatches /a /b", SURPLUS),
+        (b"addauth digest alice:wonder land", SURPLUS),
+        (b"export /a a.json b.json", SURPLUS),
+        (b"reconfig -remove 1 -remove 2", "-remove may be given only once"),
+        (b"set /a --file stdin --file other", "--file may be given only once"),
+        (b"removewatches /a -c -d", "only one of"),
+        (b"set -v 0 /a new 1", "different versions"),
+        (b"create -p /c/d data world:anyone:rx", "Unknown perm type: x"),
+        (b"setAcl /a world:anyone:r,ip:127.0.0.1", "does not have the form"),
+        (b"setAcl -R /a world:anyone:r,ip:127.0.0.1", "does not have the form"),
+        (b"setquota -n 0 /a", "must be greater than zero"),
+        (b"set /a \"new", "Unclosed quote"),
+        (b"set /a old\n'", "Unclosed quote"),
+        (b"set /a old\nredo 0\n'", "Unclosed quote"),
+        (b"set /a caf\xe9", "not valid UTF-8"),
+        (b"set /a caf\xe9\nredo 0", "not valid UTF-8"),
+    ] {
+        let output = script(&fixture, line, 1);
+        assert!(output.contains(message), "{}: {output}", line.escape_ascii());
+        assert_eq!(state(), before, "{}", line.escape_ascii());
+    }
+}
+
+#[test]
+fn script_continues_after_a_refusal_and_reads_stay_lenient() {
+    let lines =
+        b"set /a two words\nset /a 'open\nset /a \xff\nset /a it's\nget \"/a\ngetAcl /a /b\n";
+    assert!(script(&fixture(), lines, 0).contains("it's\n'world,'anyone"));
+}
+
+#[test]
+fn set_and_delete_honour_the_version_operand() {
+    fixture().expect(&[
+        ("set /b new 0", 0, ""),
+        ("set /b stale 0", 1, "version No is not valid"),
+        ("delete /b 0", 1, "version No is not valid"),
+        ("get --value /b", 0, "new"),
+        ("set /b any -1", 0, ""),
+        ("set /b any -v -1", 0, ""),
+        ("delete /b 3", 0, "has been deprecated"),
+        ("delete /a/child -1", 0, ""),
+        ("ls -R /a", 0, "/a\n"),
+    ]);
+}
+
+#[test]
+fn incomplete_commands_exit_with_1() {
+    let mut fixture = fixture();
+    fixture.expect(&[
+        ("create /a/locked data world:anyone:r", 0, ""),
+        ("create /a/z", 0, ""),
+        ("setAcl -R /a ip:127.0.0.1:cdrwa", 1, "KeeperErrorCode = NoAuth for /a/locked"),
+        ("getAcl /a/z", 0, "127.0.0.1"),
+        ("addauth nosuch x", 1, "AuthFailed"),
+        ("addauth digest alice:wonder", 0, ""),
+    ]);
+    assert!(script(&fixture, b"sync /\nclose\nset /a new\n", 1).contains("Not connected"));
+    script(&fixture, b"sync /\nclose\nclose\n", 0);
+    script(&fixture, b"delete /b\nredo 0\n", 1);
+    script(&fixture, b"get /b\ncreate /b\nredo 0\n", 0);
+
+    fixture.server.kill();
+    fixture
+        .expect(&[("sync /", 1, "Sync has failed"), ("addauth digest a:b", 1, "ConnectionLoss")]);
+}
+
+#[test]
+fn changes_are_made_after_the_reader_of_the_output_has_finished() {
+    let fixture = fixture();
+    fixture.write("stdin", b"get /a\nwatch /a\ncreate /scripted\n");
+    for arguments in [&["create", "/single"][..], &[]] {
+        let (_, writer) = std::io::pipe().unwrap();
+        let mut command = Command::new(crate::binary());
+        command.args(["cli", "-server", &fixture.server.address.to_string()]).args(arguments);
+        command.stdin(File::open(fixture.directory.path().join("stdin")).unwrap()).stdout(writer);
+        assert!(command.output().unwrap().status.success());
+    }
+    fixture.expect(&[("ls /", 0, "scripted, single")]);
+}
