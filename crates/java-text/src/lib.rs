@@ -1,9 +1,10 @@
 //! Text as Java and its common libraries write and read it: dates with time zones, `.properties`
 //! files, regular expressions, system properties, numbers, JSON strings, command lines, and the
-//! messages of system errors.
+//! messages of system errors. [`bounded`] limits the size of such input.
 
 #![forbid(unsafe_code)]
 
+pub mod bounded;
 pub mod commons_cli;
 pub mod date;
 pub mod encoding;
@@ -16,7 +17,7 @@ pub mod system;
 pub mod zone;
 
 pub use date::{CivilDateTime, JavaDate, JavaDateTime};
-pub use zone::Zone;
+pub use zone::{Zone, ZoneSetting};
 
 /// Returns the message of an error without the `(os error N)` that Rust appends and Java does not.
 pub fn os_error_text(error: impl std::fmt::Display) -> String {
