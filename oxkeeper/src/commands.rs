@@ -176,6 +176,9 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     }
 
     let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == first)?;
+    if !matches!(first, "server" | "cli") {
+        crate::common::signals::exit_on_signal_as_pid_1();
+    }
     Some(match &subcommand.run {
         Run::Raw(main) => main(&arguments[1..]),
         Run::Parsed(main) => match apply_client_properties(first, &arguments[1..]) {

@@ -51,7 +51,11 @@ fn variable_or_file(name: &str) -> Option<String> {
 /// Runs the script that the binary was called as. Returns `None` for other names.
 pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
     let name = Path::new(invoked_as).file_name()?.to_str()?;
-    let variable = variable_or_file;
+    let (directory, arguments) = match name {
+        "zkServer.sh" | "zkCli.sh" => split_config_option(arguments),
+        _ => (None, arguments),
+    };
+    let variable = with_config_directory(directory, &variable_or_file);
     if name == "zkServer.sh" || is_image(&variable) {
         // The official image logs to standard output, where Testcontainers waits for log lines.
         oxkeeper_monitor::logging::use_stdout();
@@ -74,6 +78,25 @@ pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
         }
         _ => return None,
     })
+}
+
+/// Splits the arguments of a script into the directory of a leading `--config`, and the rest.
+fn split_config_option(arguments: &[String]) -> (Option<&str>, &[String]) {
+    match arguments {
+        [option, directory, rest @ ..] if option == "--config" => (Some(directory), rest),
+        _ => (None, arguments),
+    }
+}
+
+/// Lets the directory of `--config` replace `ZOOCFGDIR`, as zkEnv.sh does.
+fn with_config_directory(
+    directory: Option<&str>,
+    variable: Variable<'_>,
+) -> impl Fn(&str) -> Option<String> {
+    move |name| match directory {
+        Some(directory) if name == "ZOOCFGDIR" => Some(directory.to_owned()),
+        _ => variable(name),
+    }
 }
 
 /// Inside the image, adds the container's SASL and TLS settings to the arguments of `cli`,

@@ -61,6 +61,7 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
         "server.auth.DigestAuthenticationProvider" => digest_authentication_provider(flags, rest),
         _ => {
             let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
+            crate::common::signals::exit_on_signal_as_pid_1();
             main(rest)
         }
     };

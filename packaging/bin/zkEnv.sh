@@ -6,6 +6,9 @@
 #
 # Beyond them: OXKEEPER names the program. JAVA_HOME, CLASSPATH and the sizes of heaps have no meaning.
 
+# Under the name sh, bash is in POSIX mode, which has no process substitution before 5.1.
+set +o posix
+
 ZOOBINDIR="${ZOOBINDIR:-/usr/bin}"
 ZOOKEEPER_PREFIX="${ZOOBINDIR}/.."
 

@@ -103,9 +103,14 @@ if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
   ZOO_DATADIR_AUTOCREATE="-Dzookeeper.datadir.autocreate=false"
 fi
 
+# Whether a process runs, and we may signal it. In a container, nobody may reap one that has exited.
+is_alive() {
+  kill -0 "$1" 2>/dev/null && ! grep -q -s '^State:[[:space:]]*Z' "/proc/$1/status"
+}
+
 # Whether a file has the id of a process that runs.
 is_running() {
-  [ -f "$1" ] && kill -0 "$(cat "$1")" >/dev/null 2>&1
+  [ -f "$1" ] && is_alive "$(cat "$1")"
 }
 
 if [ -n "$ZOOPIDFILE" ]; then
@@ -223,6 +228,14 @@ find_server() {
   return 1
 }
 
+STOP_TIMEOUT=120
+
+fail_to_stop() {
+  echo FAILED TO STOP
+  echo "$1" >&2
+  exit 1
+}
+
 case $1 in
   start)
     echo -n "Starting zookeeper ... "
@@ -245,7 +258,7 @@ case $1 in
       exit 1
     fi
     sleep 1
-    if kill -0 "$pid" 2>/dev/null; then
+    if is_alive "$pid"; then
       echo STARTED
     else
       echo FAILED TO START
@@ -273,12 +286,21 @@ case $1 in
     echo -n "Stopping zookeeper ... "
     if [ ! -f "$ZOOPIDFILE" ]; then
       echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
-    else
-      kill "$(cat "$ZOOPIDFILE")"
-      rm "$ZOOPIDFILE"
-      sleep 1
-      echo STOPPED
+      exit 0
     fi
+    pid="$(cat "$ZOOPIDFILE")" || fail_to_stop "cannot read $ZOOPIDFILE"
+    # If the signal is refused, the id belongs to another user's server, or the file is stale.
+    if ! kill "$pid" && grep -q -s -a -F "$ZOOMAIN" "/proc/$pid/cmdline"; then
+      fail_to_stop "process $pid belongs to another user"
+    fi
+    deadline=$((SECONDS + STOP_TIMEOUT))
+    while is_alive "$pid"; do
+      [ "$SECONDS" -lt "$deadline" ] || fail_to_stop "process $pid has not exited after $STOP_TIMEOUT s; see its log"
+      sleep 0.1
+    done
+    # A server that was started meanwhile has its own id there.
+    [ "$(cat "$ZOOPIDFILE" 2>/dev/null)" != "$pid" ] || rm -f "$ZOOPIDFILE"
+    echo STOPPED
     exit 0
     ;;
   version)
@@ -289,9 +311,8 @@ case $1 in
     # What was set here for this run is found again by the next.
     export SERVER_JVMFLAGS="$JVMFLAGS"
     unset JVMFLAGS
-    "$0" "${config_option[@]}" stop "$@"
-    sleep 3
-    "$0" "${config_option[@]}" start "$@"
+    # After `sh zkServer.sh`, $0 is no command.
+    "$BASH" "$0" "${config_option[@]}" stop "$@" && "$BASH" "$0" "${config_option[@]}" start "$@"
     ;;
   reload)
     echo -n "Reloading zookeeper ... "

@@ -9,6 +9,9 @@
 # The patterns below have $ and ` as text.
 # shellcheck disable=SC2016
 
+# Under the name sh, bash is in POSIX mode, which has no process substitution before 5.1.
+set +o posix
+
 # Whether a text is a complete command. Nothing of it runs.
 is_complete() {
   local continued='(^|[^\\])(\\\\)*\\$'

@@ -674,8 +674,14 @@ fn assert_runs_in_chroot(image: &Path) {
         "{configured}"
     );
     assert_eq!(fs::read_to_string(root.join("data/myid")).expect("written"), "3\n");
-    let status = run(enter(&["/usr/bin/zkServer.sh", "status"]), &workspace(), "");
-    assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
+    for script in [&["/usr/bin/zkServer.sh"][..], &["./bin/zkServer.sh", "--config", "/conf"]] {
+        let status = run(enter(&[script, &["status"]].concat()), &workspace(), "");
+        assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
+    }
+    let mut shell = enter(&["bin/zkCli.sh", "-server", &format!("127.0.0.1:{port}"), "stat", "/"]);
+    shell.env("TZ", "Asia/Tokyo");
+    let stat = run(shell, &workspace(), "");
+    assert!(stat.output.contains("Jan 01 09:00:00 JST 1970"), "{stat:?}");
     // The server does not run as root.
     let owner = run_ok("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
     assert_eq!(owner.trim(), "1000");
@@ -687,7 +693,7 @@ fn assert_runs_in_chroot(image: &Path) {
         );
         assert!(srvr.output.contains("Mode: standalone"), "{srvr:?}");
         let ordinal = run(
-            enter(&["bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]),
+            enter(&["/usr/bin/env", "bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]),
             &workspace(),
             "",
         );

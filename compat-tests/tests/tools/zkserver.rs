@@ -591,6 +591,26 @@ fn restart_finds_a_pid_file_written_by_an_older_script() {
 }
 
 #[test]
+fn stop_waits_for_the_exit_and_counts_a_zombie_as_exited() {
+    let directory = TemporaryDirectory::new();
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
+    let finished = directory.path.join("finished");
+
+    // This test is the parent, and does not reap the process while the script runs.
+    let slow = "trap 'sleep 2; : >\"$0\"; exit' TERM; echo $$ >\"$1\"; while :; do sleep 0.1; done";
+    let mut command = Command::new("bash");
+    command.args(["-c", slow]).arg(&finished).arg(installation.process_id_file());
+    let _process = ChildGuard::spawn(&mut command);
+    wait_until("the PID file", || {
+        fs::read_to_string(installation.process_id_file()).is_ok_and(|id| id.ends_with('\n'))
+    });
+
+    let outcome = installation.script("zkServer.sh", &["stop"], &[("POSIXLY_CORRECT", "1")]);
+    assert!(outcome.code == Some(0) && outcome.output.contains("STOPPED"), "{outcome:?}");
+    assert!(finished.exists() && !installation.process_id_file().exists());
+}
+
+#[test]
 fn a_failed_start_is_reported() {
     let directory = TemporaryDirectory::new();
     let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));

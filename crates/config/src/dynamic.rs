@@ -248,7 +248,8 @@ impl DynamicFiles {
 /// before a reconfiguration removes these lines from it.
 pub fn back_up_static_config(config_file: &Path) {
     let backup = sibling_path(config_file, BACKUP_SUFFIX);
-    let copied = bounded::read(config_file).and_then(|text| replace_like(&backup, &text, config_file));
+    let copied =
+        bounded::read(config_file).and_then(|text| replace_like(&backup, &text, config_file));
     if let Err(failure) = copied {
         warn!("Cannot back up {} to .bak: {failure}", config_file.display());
     }

@@ -73,7 +73,7 @@ impl SecuritySetting {
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
         let enables = match table::find(option).and_then(|row| row.secure_when) {
-            Some(SecureWhen::True | SecureWhen::TrueStrictly) => !is_no,
+            Some(SecureWhen::True | SecureWhen::TrueStrictly) => !is_no && !word.is_empty(),
             Some(SecureWhen::False) => is_no,
             Some(SecureWhen::Need) => word.eq_ignore_ascii_case("need"),
             // `None` is a JVM property, which has no row. Any value enables such a setting, except

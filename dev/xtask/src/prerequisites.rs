@@ -92,6 +92,7 @@ pub(crate) static PACKAGING: Prerequisite = Prerequisite {
             "shellcheck",
             "skopeo",
             "systemd",
+            "tzdata",
         ],
     )
 };
@@ -296,7 +297,7 @@ pub(crate) static CLUSTER_HOST: Prerequisite = Prerequisite {
 pub(crate) static KUBERNETES: Prerequisite = Prerequisite {
     depends_on: &[&GSSAPI, &KDC, &NETWORK, &TLS_TOOLS],
     fetch: crate::real::kubernetes::tools::fetch,
-    ..Prerequisite::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables"])
+    ..Prerequisite::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables", "tzdata"])
 };
 pub(crate) static KAFKA: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],

@@ -2,7 +2,7 @@
 
 use super::{
     Variable, configuration_file, jaas_files, named_file, names_jaas_file, other_images,
-    security_settings, sourced_variables, variables,
+    security_settings, sourced_variables, split_config_option, variables, with_config_directory,
 };
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
@@ -30,15 +30,16 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
     let data = value("ZOO_DATA_DIR", "/data");
 
     let is_server = Path::new(&arguments[0]).file_name().is_some_and(|name| name == "zkServer.sh");
-    let starts_server =
-        is_server && arguments.get(1).is_some_and(|argument| argument == "start-foreground");
+    let (directory, operands) = split_config_option(&arguments[1..]);
+    let starts_server = is_server && operands.first().is_some_and(|it| it == "start-foreground");
+    let server_variable = with_config_directory(directory, variable);
+    let named = named_file(operands, &server_variable);
     let is_root = rustix::process::geteuid().is_root();
     let drops_root = is_server && is_root;
 
     let file = configuration_file(variable);
     let generated = (!file.exists()).then(|| generate_zoo_cfg(variable)).transpose()?;
     if starts_server {
-        let named = named_file(&arguments[1..], variable);
         let data_dir = match generated.as_deref().filter(|_| named == file) {
             Some(text) => data_dir_in(text),
             None => PartialConfig::read(&named).ok().and_then(|config| config.data_dir),
@@ -61,8 +62,11 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
 
     if let Some(text) = &generated {
         write_configuration(&file, text, variable, drops_root)?;
-    } else if starts_server && security_settings::requires_client_sasl(variable) {
-        write_jaas_file(&file, variable, is_root)?;
+    }
+    let server_file = configuration_file(&server_variable);
+    let is_generated = generated.is_some() && server_file == file;
+    if starts_server && !is_generated && security_settings::requires_client_sasl(variable) {
+        write_jaas_file(&server_file, &server_variable, is_root)?;
     }
 
     let id_file = data.join("myid");
@@ -74,7 +78,7 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Fa
         write_once(&id_file, &format!("{my_id}\n"), drops_root)?;
     }
     if starts_server && variables::specifies_my_id(variable) {
-        copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
+        copy_my_id(&id_file, &named, is_root)?;
     }
 
     warn_of_unsupported_variables();

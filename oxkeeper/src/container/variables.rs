@@ -2,6 +2,8 @@
 //! and of Bitnami's image.
 
 use super::{Variable, security_settings};
+use oxkeeper_config::table;
+use oxkeeper_config::value::Kind;
 
 /// Each entry has a zoo.cfg option, the variables that set it, and the default to write (`None`
 /// leaves the server's default). The first variable that is set wins. The official image's variable
@@ -63,6 +65,16 @@ pub(super) fn is_yes(value: &str) -> bool {
     ["yes", "true", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
+/// Translates Bitnami's spellings of a boolean. Any other value is left for the server to judge.
+fn option_value<'a>(option: &str, value: &'a str) -> &'a str {
+    let is_no = ["no", "false", "0"].iter().any(|no| value.eq_ignore_ascii_case(no));
+    match table::find(option).map(|row| &row.kind) {
+        Some(Kind::Bool | Kind::StrictBool) if is_yes(value) => "true",
+        Some(Kind::Bool | Kind::StrictBool) if is_no => "false",
+        _ => value,
+    }
+}
+
 /// Returns the line of zoo.cfg for a variable such as `ZOO_CFG_ssl_crl`.
 pub(super) fn generic_option_line(name: &str, value: &str) -> Option<String> {
     let option = name
@@ -105,12 +117,7 @@ pub(super) fn generate_zoo_cfg(
     for (option, names, default) in OPTIONS {
         let value =
             names.iter().find_map(|name| variable(name)).or_else(|| default.map(str::to_owned));
-        lines.extend(value.map(|value| match value.as_str() {
-            // Bitnami's spellings of true and false.
-            "yes" => format!("{option}=true"),
-            "no" => format!("{option}=false"),
-            _ => format!("{option}={value}"),
-        }));
+        lines.extend(value.map(|value| format!("{option}={}", option_value(option, &value))));
     }
 
     if variable("ZOO_ENABLE_PROMETHEUS_METRICS").is_some_and(|value| is_yes(&value)) {
@@ -146,8 +153,10 @@ pub(super) fn generate_zoo_cfg(
 /// which ids may be missing.
 fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     let port = variable("ZOO_PORT_NUMBER").unwrap_or_else(|| "2181".to_owned());
-    let text =
-        variable("ZOO_SERVERS").unwrap_or_else(|| format!("server.1=localhost:2888:3888;{port}"));
+    let text = variable("ZOO_SERVERS").unwrap_or_else(|| {
+        let id = given_id(variable).unwrap_or_else(|| "1".to_owned());
+        format!("server.{}=localhost:2888:3888;{port}", id.trim())
+    });
     if text.trim_start().starts_with("server.") {
         let number = |line: &str| {
             line.strip_prefix("server.")
@@ -174,6 +183,10 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     listed.map(member).collect()
 }
 
+fn given_id(variable: Variable<'_>) -> Option<String> {
+    variable("ZOO_MY_ID").or_else(|| variable("ZOO_SERVER_ID"))
+}
+
 /// Whether the variables say anything about the server id.
 pub(super) fn specifies_my_id(variable: Variable<'_>) -> bool {
     ["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOO_SERVERS"].iter().any(|name| variable(name).is_some())
@@ -183,7 +196,7 @@ pub(super) fn specifies_my_id(variable: Variable<'_>) -> bool {
 /// the pod's ordinal (`zk-0` takes the first line). So all pods of a StatefulSet can share one
 /// environment. The default is 1, as in the official image.
 pub(super) fn my_id(variable: Variable<'_>, host: &str) -> String {
-    if let Some(number) = variable("ZOO_MY_ID").or_else(|| variable("ZOO_SERVER_ID")) {
+    if let Some(number) = given_id(variable) {
         return number;
     }
     let servers = servers(variable);
@@ -219,6 +232,27 @@ pub(super) mod tests {
     ) -> impl Fn(&str) -> Option<String> + 'a {
         |wanted| {
             variables.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
+        }
+    }
+
+    #[test]
+    fn bitnamis_server_id_and_booleans_are_translated() {
+        let variables = [
+            ("ZOO_SERVER_ID", "2"),
+            ("ZOO_RECONFIG_ENABLED", "YES"),
+            ("ZOO_LISTEN_ALLIPS_ENABLED", "1"),
+            ("ZOO_ENABLE_ADMIN_SERVER", "0"),
+            ("ZOO_AUTOPURGE_INTERVAL", "1"),
+        ];
+        let text = generate_zoo_cfg(&fake_environment(&variables), std::iter::empty());
+        for line in [
+            "server.2=localhost:2888:3888;2181",
+            "reconfigEnabled=true",
+            "quorumListenOnAllIPs=true",
+            "admin.enableServer=false",
+            "autopurge.purgeInterval=1",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line}: {text}");
         }
     }
 

@@ -30,7 +30,9 @@ pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
         Some("version") => java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
             .expect("a known class"),
         _ => {
-            eprintln!("Usage: zkServer.sh {{start-foreground|status|version}} [zoo.cfg]");
+            eprintln!(
+                "Usage: zkServer.sh [--config DIR] {{start-foreground|status|version}} [zoo.cfg]"
+            );
             ExitCode::from(EXIT_INVALID_INVOCATION)
         }
     }

@@ -19,6 +19,7 @@ mod network_backup;
 mod quorum_certificates;
 mod released_files;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod restart;
 mod running_server;
 mod shell;
 mod shell_refusals;

@@ -1,7 +1,7 @@
 //! Connects the store's file repair with the transaction writer, the tree and the snapshot thread.
 
 use crate::disk::last_committed;
-use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::snapshots::{Need, SnapshotRequests};
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -89,7 +89,7 @@ impl RepairHooks for ServerHooks<'_> {
         // would lose data.
         self.snapshots.raise_urgency();
         self.snapshots.raise_urgency();
-        self.snapshots.take(self.dispatcher, |_| Ok(())).map(drop)
+        self.snapshots.take(self.dispatcher, Need::Essential, |_| Ok(())).map(drop)
     }
 }
 

@@ -47,11 +47,21 @@ pub(super) fn estimate_snapshot_bytes(tree: &Tree) -> u64 {
 /// The zxid and the path of a snapshot.
 pub(crate) type WrittenSnapshot = (Zxid, PathBuf);
 
+/// Whether a shutdown waits for a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// The logs have the same data, so a shutdown abandons the snapshot.
+    Optional,
+    /// A repair, the next start or a rollback depends on it.
+    Essential,
+}
+
 /// A snapshot to be written.
 pub(crate) struct Job {
     view: View,
     zxid: Zxid,
     digest: u64,
+    need: Need,
     /// For an optional snapshot, the free disk space that it must leave for the transaction log.
     /// `None` for a snapshot that may use all space.
     log_space_bytes: Option<u64>,
@@ -61,10 +71,14 @@ pub(crate) struct Job {
 
 impl Job {
     /// Opens a view of the tree's current state.
-    fn begin(tree: &mut Tree, done: Option<SyncSender<io::Result<WrittenSnapshot>>>) -> Self {
+    fn begin(
+        tree: &mut Tree,
+        need: Need,
+        done: Option<SyncSender<io::Result<WrittenSnapshot>>>,
+    ) -> Self {
         let digest = tree.digest();
         let view = tree.begin_view();
-        Self { view, zxid: tree.last_zxid(), digest, log_space_bytes: None, done }
+        Self { view, zxid: tree.last_zxid(), digest, need, log_space_bytes: None, done }
     }
 }
 
@@ -79,6 +93,8 @@ struct SnapshotState {
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is abandoned.
     is_cancelled: AtomicBool,
+    /// The server is shutting down, so each [`Need::Optional`] snapshot is abandoned.
+    is_stopping: AtomicBool,
     /// Whether the last snapshot has failed or was cancelled.
     has_failed: AtomicBool,
     /// The earliest time to retry the last snapshot, if it has failed.
@@ -102,12 +118,12 @@ pub(crate) enum StartOutcome {
 
 impl SnapshotRequests {
     /// Starts a snapshot in the background, unless one is running.
-    pub(crate) fn begin(&self, dispatcher: &Dispatcher) -> StartOutcome {
+    pub(crate) fn begin(&self, dispatcher: &Dispatcher, need: Need) -> StartOutcome {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return StartOutcome::Busy;
         }
         self.state.urgency.store(0, Ordering::Relaxed);
-        let job = Job::begin(&mut dispatcher.tree_for_writing(), None);
+        let job = Job::begin(&mut dispatcher.tree_for_writing(), need, None);
         self.submit(job);
         StartOutcome::Started
     }
@@ -128,7 +144,10 @@ impl SnapshotRequests {
         }
 
         self.state.urgency.store(0, Ordering::Relaxed);
-        let job = Job { log_space_bytes: Some(log_space_bytes), ..Job::begin(&mut tree, None) };
+        let job = Job {
+            log_space_bytes: Some(log_space_bytes),
+            ..Job::begin(&mut tree, Need::Optional, None)
+        };
         drop(tree);
         self.submit(job);
         true
@@ -157,6 +176,12 @@ impl SnapshotRequests {
         self.state.urgency.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Abandons the running snapshot and all later ones, unless they are essential. It consumes this
+    /// handle, which would keep the snapshot thread from exiting.
+    pub(crate) fn abandon_optional(self) {
+        self.state.is_stopping.store(true, Ordering::SeqCst);
+    }
+
     /// Cancels the running snapshot and waits until it has stopped.
     pub(crate) fn cancel(&self) {
         self.state.is_cancelled.store(true, Ordering::SeqCst);
@@ -174,10 +199,11 @@ impl SnapshotRequests {
     pub(crate) fn take(
         &self,
         dispatcher: &Dispatcher,
+        need: Need,
         confirm: impl FnOnce(&Tree) -> io::Result<()>,
     ) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
-        self.write(dispatcher, |tree| match dispatcher.services.status.get().is_serving() {
+        self.write(dispatcher, need, |tree| match dispatcher.services.status.get().is_serving() {
             true => confirm(tree),
             false => Err(syncing()),
         })
@@ -194,7 +220,7 @@ impl SnapshotRequests {
         committed: Zxid,
     ) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
-        self.write(dispatcher, |tree| {
+        self.write(dispatcher, Need::Essential, |tree| {
             (tree.last_zxid() == committed).then_some(()).ok_or_else(syncing)
         })
     }
@@ -222,6 +248,7 @@ impl SnapshotRequests {
     fn write(
         &self,
         dispatcher: &Dispatcher,
+        need: Need,
         check: impl FnOnce(&Tree) -> io::Result<()>,
     ) -> io::Result<WrittenSnapshot> {
         let mut tree = dispatcher.tree_for_writing();
@@ -231,7 +258,7 @@ impl SnapshotRequests {
         }
 
         let (done, outcome) = sync_channel(1);
-        let job = Job::begin(&mut tree, Some(done));
+        let job = Job::begin(&mut tree, need, Some(done));
         drop(tree);
         self.submit(job);
         outcome.recv().map_err(|_| io::Error::other("the snapshot thread has exited"))?
@@ -270,10 +297,14 @@ impl SnapshotThread {
         }
     }
 
-    fn execute(&self, dispatcher: &Dispatcher, recorder: &Recorder, job: Job) {
-        let Job { mut view, zxid, digest, log_space_bytes, done } = job;
+    fn is_abandoned(&self, need: Need) -> bool {
+        need == Need::Optional && self.state.is_stopping.load(Ordering::SeqCst)
+    }
+
+    fn execute(&self, dispatcher: &Dispatcher, recorder: &Recorder, mut job: Job) {
         let started = Instant::now();
-        let written = self.write(dispatcher, &mut view, zxid, digest, log_space_bytes);
+        let written = self.write(dispatcher, &mut job);
+        let Job { view, zxid, need, log_space_bytes, done, .. } = job;
         // Two statements, so that the view's old znode versions are freed after the tree is
         // unlocked.
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
@@ -286,7 +317,9 @@ impl SnapshotThread {
         // that stopped in order to leave free space for the log.
         let has_left_space_to_log =
             log_space_bytes.is_some() && written.as_ref().is_err_and(is_no_space);
-        if !has_left_space_to_log && !self.state.is_cancelled.load(Ordering::SeqCst) {
+        let is_cancelled =
+            self.state.is_cancelled.load(Ordering::SeqCst) || self.is_abandoned(need);
+        if !has_left_space_to_log && !is_cancelled {
             dispatcher.services.health.disk_writes.record(DiskWrite::Snapshot, &written);
         }
 
@@ -311,6 +344,9 @@ impl SnapshotThread {
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
                 crate::disk::last_committed::record(dispatcher, None);
             }
+            Err(_) if self.is_abandoned(need) => {
+                info!("Snapshot {zxid} abandoned for the shutdown; the logs have its transactions")
+            }
             // ZooKeeper exits here. Nothing is lost, though: the earlier log stays, health reports
             // the failure, and the snapshot is retried.
             Err(error) => {
@@ -321,14 +357,8 @@ impl SnapshotThread {
         }
     }
 
-    fn write(
-        &self,
-        dispatcher: &Dispatcher,
-        view: &mut View,
-        zxid: Zxid,
-        digest: u64,
-        log_space_bytes: Option<u64>,
-    ) -> io::Result<SnapshotFile> {
+    fn write(&self, dispatcher: &Dispatcher, job: &mut Job) -> io::Result<SnapshotFile> {
+        let Job { ref mut view, zxid, digest, need, log_space_bytes, .. } = *job;
         let Services { config, store, .. } = &*dispatcher.services;
         info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
         let mut writer = unpoisoned(store.lock()).snapshot_writer(zxid, config.compression())?;
@@ -343,6 +373,9 @@ impl SnapshotThread {
                 return Err(io::Error::other(
                     "cancelled because a sync with the leader is replacing the local data",
                 ));
+            }
+            if self.is_abandoned(need) {
+                return Err(io::Error::other("the server is shutting down"));
             }
             let urgency = self.state.urgency.load(Ordering::Relaxed) as usize;
             Ok(pacer.pause(percents[urgency.min(percents.len() - 1)]))

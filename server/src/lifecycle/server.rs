@@ -11,6 +11,7 @@ use crate::disk::integrity::{CheckDepth, write_rescue_snapshot};
 use crate::disk::last_committed;
 use crate::disk::locks::LockingDisk;
 use crate::disk::restore::{self, RestoreRequest};
+use crate::disk::snapshots::SnapshotRequests;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::leadership_transfer;
@@ -22,6 +23,7 @@ use crate::lifecycle::reload::{
     InheritedState, PendingReload, RecoverySpeed, Reloader, RunningServer, SignalRequests,
     StopReason,
 };
+use crate::lifecycle::stop_notice;
 use crate::operator::membership::Membership;
 use crate::operator::ports::Sockets;
 use crate::peers::handshake::security::LinkSecurity;
@@ -102,6 +104,14 @@ fn run_in_directories(
     if let Some(inherited_state) = &mut process.inherited_state {
         process.sockets.inherited = inherited_state.take_ports(&config);
     }
+
+    let mut signal_requests = process.reloader.signal_requests()?;
+    if process.inherited_state.is_none()
+        && !stop_notice::wait_for_predecessor(&config, &mut signal_requests)
+    {
+        return Ok(());
+    }
+    stop_notice::post_on_signal(&config, &mut signal_requests)?;
     config.prepare_directories()?;
 
     let security = LinkSecurity::open(&config)?;
@@ -114,8 +124,14 @@ fn run_in_directories(
     let mut restored: Option<Restored> = None;
     loop {
         let is_restored = restored.is_some();
-        let opened =
-            Opened::open(config.clone(), audit.cloned(), is_restored, &client_tls, &mut process)?;
+        let opened = Opened::open(
+            config.clone(),
+            audit.cloned(),
+            is_restored,
+            &client_tls,
+            signal_requests,
+            &mut process,
+        )?;
         let mut server = opened.start(&operators, security.clone(), &client_tls)?;
         if let Some(restored) = restored.take() {
             restored.notifier.disarm();
@@ -126,6 +142,7 @@ fn run_in_directories(
         let stop_reason = server.wait(&process.reloader);
         let Some(next) = server.stop(stop_reason, &operators)? else { return Ok(()) };
 
+        signal_requests = process.reloader.signal_requests()?;
         config.clients.client_port = next.client_port;
         if let (Some(address), Some(port)) =
             (&mut config.security.secure_client_address, next.secure_client_port)
@@ -164,6 +181,7 @@ struct Server {
     /// The remaining steps of the reload that started this server, if any.
     pending_reload: Option<PendingReload>,
     threads: ThreadGroup,
+    snapshots: SnapshotRequests,
     signal_requests: SignalRequests,
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
@@ -203,11 +221,12 @@ impl Server {
         reason: StopReason,
         operators: &OperatorPorts,
     ) -> Result<Option<Restored>, Failure> {
-        let Self { running, threads, restore, notifier, membership, .. } = self;
+        let Self { running, threads, snapshots, restore, notifier, membership, .. } = self;
         // The braces move `running`, so that its other fields are dropped now. Some threads exit
         // only when the handles in those fields are gone, and they are joined below.
         let RunningServer { dispatcher, files, .. } = { running };
         let services = &dispatcher.services;
+        snapshots.abandon_optional();
 
         let notifier = match reason {
             StopReason::Signal(signal) => {

@@ -51,6 +51,9 @@ fn helm_rejects_invalid_values_and_names_them() {
             "backup.enabled=true,backup.existingClaim=c",
             &["backup.existingSecret", "kubectl create"],
         ),
+        ("options.skipACL=true", &["options.skipACL", "in quotes"]),
+        ("options.forceSync=false", &["options.forceSync", "in quotes"]),
+        ("options.leaderServes=false", &["options.leaderServes", "in quotes"]),
         ("restore.snapshot=latest,restore.existingClaim=c", &["members=1"]),
     ] {
         let error = helm_template(&chart_directory(), &["--set", values]).expect_err(values);
@@ -302,7 +305,14 @@ fn helm_scopes_alerts_and_dashboards_to_their_ensemble() {
     let query = "count by (alertname, ensemble) (ALERTS{alertstate=\"firing\"})";
     let expectation = json!({"expr": query, "eval_time": "5m", "exp_samples": firing});
     let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": [expectation]});
-    let tests = json!({"rule_files": ["sick", "well"], "tests": [test]});
+    let gone = ["sick", "well"].map(|namespace| {
+        let labels =
+            format!(r#"{{alertname="ZooKeeperMembersGone",ensemble="{namespace}/oxkeeper"}}"#);
+        json!({"labels": labels, "value": 1})
+    });
+    let expectation = json!({"expr": query, "eval_time": "6m", "exp_samples": gone});
+    let no_pods = json!({"interval": "1m", "input_series": [], "promql_expr_test": [expectation]});
+    let tests = json!({"rule_files": ["sick", "well"], "tests": [test, no_pods]});
     let file = write_file(&directory.path, "tests", &tests.to_string());
     run_ok(Command::new("promtool").args(["test", "rules", &file]));
 }

@@ -82,6 +82,12 @@ impl Loader {
                 Some("SASLAuthenticationProvider") => providers.sasl = true,
                 Some("X509AuthenticationProvider") => providers.x509 = true,
                 Some("EnsembleAuthenticationProvider") => providers.ensemble = true,
+                // Ignoring the comment could enable a provider that ZooKeeper has never loaded.
+                _ if crate::value::strip_inline_comment(class).is_some() => problems.push(format!(
+                    "{}: {name}={class}: inline comments are not supported, so ZooKeeper does not \
+                     load this provider. Remove the comment to enable it, or remove the line",
+                    self.origin_of(name)
+                )),
                 _ => problems.push(format!(
                     "{}: {name}={class} is an unsupported security setting: Java classes cannot \
                      be loaded. Use SASLAuthenticationProvider, X509AuthenticationProvider or \

@@ -67,6 +67,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "common::output",
             "common::calendar",
             "common::url",
+            "common::signals",
             "common::security",
             "common::locate",
             "common::point_in_time",

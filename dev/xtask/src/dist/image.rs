@@ -16,7 +16,7 @@ use crate::build::commit;
 use crate::debian_source::{self, SourcePackage};
 use crate::install::Layout;
 use crate::process::{output, text};
-use crate::stage::{StagingDir, names_in, path_error, read};
+use crate::stage::{StagingDir, files_below, names_in, path_error, read};
 
 const ENVIRONMENT: &[&str] = &[
     "PATH=/usr/bin:/bin",
@@ -34,6 +34,17 @@ const ENVIRONMENT: &[&str] = &[
     "ZOO_STANDALONE_ENABLED=true",
     "ZOO_ADMINSERVER_ENABLED=true",
 ];
+
+/// Links to the binary. The official image starts in its installation, so its users run `bin/...`.
+const SCRIPTS: [&str; 5] = [
+    "docker-entrypoint.sh",
+    "bin/zkCli.sh",
+    "bin/zkServer.sh",
+    "usr/bin/zkCli.sh",
+    "usr/bin/zkServer.sh",
+];
+
+const TIME_ZONES: &str = "usr/share/zoneinfo";
 
 const BUSYBOX: &str = "/bin/busybox";
 const BASH: &str = "/bin/bash";
@@ -74,6 +85,7 @@ pub(super) fn with_shell(dist: &mut Dist) -> Result<(), String> {
     for name in commands.lines().filter(|name| !matches!(*name, "busybox" | "bash")) {
         files.link(BUSYBOX, &format!("bin/{name}"))?;
     }
+    files.link(BUSYBOX, "usr/bin/env")?;
     publish(dist, &files, &format!("{VERSION}-debug"))
 }
 
@@ -134,9 +146,10 @@ fn files(
 
     let stage = dist.stage("image")?;
     dist.install(&["program"], Layout::new(&stage.0, "/usr"), program)?;
-    for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {
+    for name in SCRIPTS {
         stage.link("/usr/bin/oxkeeper", name)?;
     }
+    copy_time_zones(&stage)?;
     dist.add_static_sources(program)?;
     if let Some(glibc) = &dist.build.static_glibc
         && crate::build::is_static(program)?
@@ -170,6 +183,34 @@ fn files(
     Ok(stage)
 }
 
+/// Copies this machine's time zones, with the notice and the record of their Debian package.
+fn copy_time_zones(stage: &StagingDir) -> Result<(), String> {
+    let zones = Path::new("/").join(TIME_ZONES);
+    // `localtime` is this machine's own zone, and the directories are variants of all zones.
+    let names = files_below(&zones, &["localtime", "posix", "right"])
+        .map_err(|error| format!("{error}; install the package tzdata"))?;
+    for name in names {
+        let from = zones.join(&name);
+        let to = format!("{TIME_ZONES}/{name}");
+        match fs::read_link(&from) {
+            Ok(target) => stage.link(target, &to)?,
+            Err(_) => stage.copy(&from, &to, 0o644)?,
+        }
+    }
+    copy_package_record(stage, "tzdata")
+}
+
+/// Copies the notice and the status of an installed Debian package, whose name may be qualified by
+/// its architecture. The version tells users which sources and security advisories apply.
+fn copy_package_record(stage: &StagingDir, qualified: &str) -> Result<(), String> {
+    let package = qualified.split(':').next().unwrap_or_default();
+    let notice = format!("usr/share/doc/{package}/copyright");
+    stage.copy(&Path::new("/").join(&notice), &notice, 0o644)?;
+
+    let status = output(Command::new("dpkg-query").args(["--status", qualified]))?;
+    stage.put(&format!("{PACKAGE_RECORDS}/{package}"), status, 0o644)
+}
+
 /// Describes the glibc in a static program as an installed package, which scanners look for.
 fn libc_record(SourcePackage { name, version }: &SourcePackage, arch: Arch) -> String {
     format!(
@@ -196,12 +237,8 @@ fn copy_from_host(stage: &StagingDir, files: &BTreeSet<PathBuf>) -> Result<Vec<S
         search.arg(format!("*{}", file.to_string_lossy().trim_start_matches("/usr")));
     }
     for line in text(&mut search)?.lines().filter(|line| !line.contains("diversion ")) {
-        let package = line.split(':').next().unwrap_or_default();
-        copy(Path::new(&format!("/usr/share/doc/{package}/copyright")), 0o644)?;
-        // The version tells users which sources and security advisories apply.
         let qualified = line.split(": ").next().unwrap_or_default();
-        let status = output(Command::new("dpkg-query").args(["--status", qualified]))?;
-        stage.put(&format!("{PACKAGE_RECORDS}/{package}"), status, 0o644)?;
+        copy_package_record(stage, qualified)?;
         packages.push(qualified.to_owned());
     }
     // The notices refer to these texts.

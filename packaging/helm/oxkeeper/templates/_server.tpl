@@ -16,6 +16,13 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
   {{- if kindIs "map" $value -}}
     {{- include "oxkeeper.flatten" (dict "from" $value "into" $.into "prefix" (print $option ".")) -}}
   {{- else if not (kindIs "invalid" $value) -}}
+    {{- /* YAML reads yes and no as booleans, which these options take for the opposite, and 3.10 as 3.1. */ -}}
+    {{- $name := trimPrefix "zookeeper." $option -}}
+    {{- if and (kindIs "bool" $value) (has $name (list "leaderServes" "skipACL" "forceSync")) -}}
+      {{- fail (printf "options.%s is a boolean; write \"yes\" or \"no\" in quotes, or use --set-string" $option) -}}
+    {{- else if and (eq $name "oxkeeper.compatibleWith") (kindIs "float64" $value) (eq (toString $value) "3.1") -}}
+      {{- fail (printf "options.%s is the number 3.1; write \"3.10\" in quotes" $option) -}}
+    {{- end -}}
     {{- $items := list -}}
     {{- range ternary $value (list $value) (kindIs "slice" $value) -}}
       {{- $items = append $items (include "oxkeeper.text" (list (print "options." $option) .)) -}}

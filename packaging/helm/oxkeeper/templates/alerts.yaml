@@ -11,4 +11,12 @@ metadata:
   {{- include "oxkeeper.prometheusMetadata" . | nindent 2 }}
 spec:
   {{- regexReplaceAllLiteral "kube_job_failed.*" $rules $backups | nindent 2 }}
+    {{- /* Kubernetes removes the target of a pod without an address, so `up` disappears instead of becoming 0. */}}
+    - name: zookeeper-pods
+      rules:
+        - alert: ZooKeeperMembersGone
+          expr: {{ printf "absent(up{%s})" $own | quote }}
+          for: 5m
+          labels: { severity: critical }
+          annotations: { summary: "No pod of the ensemble is running or scraped" }
 {{- end }}

@@ -7,7 +7,7 @@
 
 use super::rollback::RollbackSnapshot;
 use super::{ReplayStats, TransactionWriter, exit_fatally};
-use crate::disk::snapshots::{StartOutcome, estimate_snapshot_bytes};
+use crate::disk::snapshots::{Need, StartOutcome, estimate_snapshot_bytes};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::LogEntry;
 use crate::dispatch::services::Services;
@@ -226,7 +226,8 @@ impl TransactionWriter {
         if let Err(failure) = self.ledger.log().roll_if_possible() {
             exit_fatally(&failure.0);
         }
-        if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
+        let need = if is_for_rollback { Need::Essential } else { Need::Optional };
+        if self.snapshots.begin(&self.dispatcher, need) == StartOutcome::Busy {
             warn!("Too busy to snap, skipping");
             if !is_due_by_count || schedule.skipped_txns > URGENT_TXNS {
                 schedule.skipped_txns = 0;

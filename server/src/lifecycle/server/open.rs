@@ -7,7 +7,7 @@ use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::services::{Services, StartupState};
 use crate::lifecycle::listeners::{Listeners, address_of};
-use crate::lifecycle::reload::{InheritedState, RecoverySpeed};
+use crate::lifecycle::reload::{InheritedState, RecoverySpeed, SignalRequests};
 use crate::sasl::{self, SaslRegistry};
 use crate::system::clock;
 use crate::tls::ClientContext;
@@ -34,10 +34,10 @@ impl Opened {
         audit: Option<Arc<AuditLog>>,
         is_restored: bool,
         client_tls: &ClientContext,
+        signal_requests: SignalRequests,
         process: &mut Process,
     ) -> Result<Self, Failure> {
         let started = Instant::now();
-        let signal_requests = process.reloader.signal_requests()?;
         raise_file_limit();
         log_options(&config);
         let now = clock::now();

@@ -4,6 +4,7 @@
 use super::{Opened, Server};
 use crate::clients::{line_ports, tasks};
 use crate::disk::restore::RestoreRequest;
+use crate::disk::snapshots::Need;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -38,6 +39,7 @@ impl Opened {
         client_tls: &Arc<ClientContext>,
     ) -> Result<Server, Failure> {
         let takes_snapshot = self.needs_snapshot();
+        let snapshot_need = self.snapshot_need();
         let Self {
             started,
             now,
@@ -76,7 +78,7 @@ impl Opened {
         let replayed = if takes_snapshot { ReplayStats::default() } else { replayed };
         log_thread.start_writer(&mut threads, &dispatcher, ledger, &snapshots, replayed, now)?;
         if takes_snapshot {
-            snapshots.begin(&dispatcher);
+            snapshots.begin(&dispatcher, snapshot_need);
         }
 
         let restore = Arc::new(RestoreRequest::new(signal_requests.handle()));
@@ -124,12 +126,22 @@ impl Opened {
             running,
             pending_reload,
             threads,
+            snapshots,
             signal_requests,
             restore,
             notifier,
             membership,
             _own_line: own_line,
         })
+    }
+
+    /// The startup snapshot is essential if it settles a fault that this start has accepted, since
+    /// `initialize` counts only once.
+    fn snapshot_need(&self) -> Need {
+        let store = unpoisoned(self.services.store.lock());
+        let findings = store.startup_findings();
+        let has_fault = self.replayed.has_diverged || findings.corrupt_snapshot.is_some();
+        if has_fault || findings.is_initialized { Need::Essential } else { Need::Optional }
     }
 
     /// Returns whether startup ends with a snapshot, as it does in ZooKeeper.

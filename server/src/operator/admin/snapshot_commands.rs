@@ -4,6 +4,7 @@ use super::all_data::{Admission, Effect};
 use super::operations::Call;
 use super::{AdminServer, AttachedServer, download, json, refuse_command};
 use crate::disk::restore;
+use crate::disk::snapshots::Need;
 use crate::operator::refusal::Refusal;
 use crate::system::locks::unpoisoned;
 use log::warn;
@@ -194,7 +195,7 @@ fn write_snapshot(
     streams: bool,
 ) -> io::Result<Response> {
     let confirm = |tree: &Tree| admission.confirm(attached, tree);
-    let (zxid, path) = attached.snapshots.take(&attached.dispatcher, confirm)?;
+    let (zxid, path) = attached.snapshots.take(&attached.dispatcher, Need::Optional, confirm)?;
     let file = File::open(path)?;
     let length = file.metadata()?.len();
 
