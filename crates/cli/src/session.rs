@@ -366,7 +366,11 @@ impl Session {
     /// connection still sends them, so that a script's later commands are authenticated.
     pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) -> CallResult<()> {
         let pending = self.zk.send_auth(scheme, credentials);
-        self.call_unchecked("", |_| pending?.wait().map(drop))
+        let result = self.call_unchecked("", |_| pending?.wait().map(drop));
+        if result.as_ref().is_err_and(|error| error.is(ErrorCode::AUTH_FAILED)) {
+            self.initial_connect.wait_for_last_event();
+        }
+        result
     }
 
     /// Waits for the reply to [`Self::request_children`]. Errors contain `path`.

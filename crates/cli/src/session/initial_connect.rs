@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 
 /// How long after the start of a session the shell's prompt waits for the connection.
 const PROMPT_WAIT: Duration = Duration::from_secs(1);
+/// The limit on the wait for a session's last event, whose output may block.
+const LAST_EVENT_WAIT: Duration = Duration::from_secs(5);
 
 /// Follows the events and the log of a session until it has a connection.
 pub(crate) struct InitialConnect {
@@ -174,6 +176,13 @@ impl InitialConnect {
         drop(self.wait_until(self.progress(), |progress| {
             progress.have_all_failed || self.start.elapsed() >= PROMPT_WAIT
         }));
+    }
+
+    /// Waits until the event of a session that has ended is printed. The driver may complete the
+    /// failed request first, and the process could then exit without the event.
+    pub(crate) fn wait_for_last_event(&self) {
+        let is_missing = |progress: &mut Progress| !progress.has_ended;
+        drop(self.changed.wait_timeout_while(self.progress(), LAST_EVENT_WAIT, is_missing));
     }
 
     /// Waits for a connection, the end of the session, a signal, or the condition.
