@@ -216,7 +216,7 @@ impl Frame<'_> {
             match denial {
                 Some(denial) => format!(
                     "{missing}. The AdminServer says: {} Alternatively, add {whitelist}",
-                    crate::escape_controls(denial)
+                    crate::formats::text::escape_controls(denial)
                 ),
                 None => format!(
                     "{missing}: neither four-letter commands nor an AdminServer provide it. Add \
