@@ -2,8 +2,9 @@
 //! `java.net.preferIPv4Stack` and `java.net.preferIPv6Addresses` select for the whole process.
 
 use crate::is_ipv4_only;
+use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
 /// The address order of this process. It is the resolver's until [`AddressOrder::set_for_process`]
@@ -55,8 +56,9 @@ impl AddressOrder {
 ///
 /// # Errors
 /// The name does not resolve, or has no IPv4 address although the process is limited to IPv4.
+/// The kind is `NotFound` only if the resolver has answered that the name has no address.
 pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    let mut addresses = resolve(host, port)?;
 
     let is_ipv6_literal = host.contains(':');
     if is_ipv4_only() && !is_ipv6_literal {
@@ -68,6 +70,28 @@ pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     }
 
     AddressOrder::of_process().sort(&mut addresses);
+    Ok(addresses)
+}
+
+/// Works like `ToSocketAddrs`, which does not tell a missing name from a failed name server.
+fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+
+    let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
+    let found = getaddrinfo(Some(host), None, Some(hints)).map_err(|error| match error.kind() {
+        LookupErrorKind::NoName | LookupErrorKind::NoData => {
+            io::Error::new(ErrorKind::NotFound, error)
+        }
+        _ => io::Error::other(error),
+    })?;
+
+    // Entries of other address families are errors, and are skipped.
+    let mut addresses: Vec<SocketAddr> = found.flatten().map(|info| info.sockaddr).collect();
+    for address in &mut addresses {
+        address.set_port(port);
+    }
     Ok(addresses)
 }
 
