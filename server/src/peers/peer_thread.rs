@@ -7,7 +7,7 @@
 mod connecting;
 mod oracle;
 
-use crate::peers::election::links::{ElectionLinks, LinkChange};
+use crate::peers::election::links::{ElectionLinks, LinkChange, Standing};
 use crate::peers::election::rpc::PeerRpc;
 use crate::peers::election::thread::{ElectionThread, SharedElection};
 use crate::peers::handshake::security::LinkSecurity;
@@ -92,6 +92,8 @@ pub struct Peers {
     election: Arc<SharedElection>,
     /// Connects to leaders.
     dialer: Dialer<LinkId>,
+    /// The quorum connection that was dialled last, other than a probe, and its server.
+    upstream: Option<(LinkId, Sid)>,
     /// The quorum port, open while this server leads or feeds observers.
     listeners: Listeners,
     /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
@@ -164,6 +166,7 @@ impl Peers {
             poll,
             election,
             dialer: Dialer::new(dial, TokenAllocator::in_range(2)),
+            upstream: None,
             listeners: Listeners::new(listen, TokenAllocator::in_range(3)),
             handshakes,
             readers: Readers::new(links.clone(), store, max_txn_bytes),
@@ -307,7 +310,10 @@ impl Peers {
             {
                 self.inputs.push(Input::LinkDown { link })
             }
-            PeerStep::Dial { link, leader, port, .. } => {
+            PeerStep::Dial { link, leader, port, is_probe } => {
+                if !is_probe {
+                    self.upstream = Some((link, leader));
+                }
                 let addresses = self.ensemble.learner_addresses(leader, port);
                 self.dialer.dial(registry, link, addresses, now_ms);
             }
@@ -365,7 +371,12 @@ impl Peers {
 
     /// Turns what has arrived on the election connections into inputs.
     fn take_election_events(&mut self, now_ms: u64, is_tick_due: bool) {
+        let upstream = self.upstream.filter(|(link, _)| self.links.get(*link).is_some());
+        let standing =
+            Standing { is_serving: self.host.is_serving(), upstream: upstream.map(|(_, sid)| sid) };
+
         let mut links = self.election.lock();
+        links.set_standing(standing);
         let received = links.take_received();
         let changes = links.take_changes();
         let port_changes = links.take_port_changes();

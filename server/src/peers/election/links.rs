@@ -20,6 +20,7 @@ mod messages;
 mod old_peers;
 mod remote;
 pub(super) mod rpc_frame;
+mod standing;
 mod tcp_timers;
 
 use crate::peers::handshake::security::LinkSecurity;
@@ -42,6 +43,7 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{Wakeup, WriteBuffer};
 use oxkeeper_zab::{Config, HostPort, InitialMessage, LeaseMessage, MAX_MESSAGE_BYTES, Sid};
 use remote::{Notification, Remote};
+pub use standing::Standing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -90,6 +92,7 @@ pub struct ElectionLinks {
     remotes: BTreeMap<Sid, Remote>,
     links: BTreeMap<Token, Link>,
     dialer: Dialer<Sid>,
+    standing: Standing,
     listeners: Listeners,
     /// `None`: connections use neither TLS nor SASL.
     handshakes: Option<Handshakes<Sid>>,
@@ -193,6 +196,7 @@ impl ElectionLinks {
             remotes: BTreeMap::new(),
             links: BTreeMap::new(),
             dialer: Dialer::new(dial, TokenAllocator::in_range(0)),
+            standing: Standing::default(),
             listeners: Listeners::new(listen, TokenAllocator::in_range(1)),
             handshakes: None,
             readable: BTreeSet::new(),
@@ -257,6 +261,11 @@ impl ElectionLinks {
         self.listeners.open(registry, addresses);
     }
 
+    /// Records whether this server serves, which limits the addresses that it dials.
+    pub fn set_standing(&mut self, standing: Standing) {
+        self.standing = standing;
+    }
+
     /// Returns the reason to stop the server: none of its election addresses could be bound.
     pub fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
@@ -279,7 +288,11 @@ impl ElectionLinks {
             return;
         }
 
+        let is_serving = self.standing.is_serving;
         let remote = self.remote(registry, to);
+        // A serving member asks the voters before it abandons a silent leader, so a failover
+        // depends on this dial.
+        remote.is_dial_needed |= is_serving && remote.link.is_none();
         remote.queued = Some(Notification { bytes: message, at_ms: now_ms });
         match remote.link {
             Some(token) => self.flush(registry, token, now_ms),
@@ -380,7 +393,8 @@ impl ElectionLinks {
 
     /// Handles the timers, finished lookups and finished handshakes.
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        self.dialer.tick(registry, now_ms);
+        let may_try_gone = |sid| self.standing.may_try_old_address(sid, self.remotes.get(&sid));
+        self.dialer.tick(registry, now_ms, may_try_gone);
         self.handle_dial_events(registry, now_ms);
         for token in std::mem::take(&mut self.readable) {
             self.read(registry, token, now_ms);
@@ -470,6 +484,7 @@ impl ElectionLinks {
         remote.redial_at_ms = None;
         remote.warned_at_ms = None;
         remote.may_need_address = false;
+        remote.is_dial_needed = false;
         remote.reset_backoff();
 
         remote.requeue_last_sent();

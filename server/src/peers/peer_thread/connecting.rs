@@ -20,7 +20,7 @@ const MAX_LINKS: usize = 1024;
 impl Peers {
     /// Advances the dials, listeners and handshakes, and adds the links that are open.
     pub(super) fn open_connections(&mut self, now_ms: u64) {
-        self.dialer.tick(self.poll.registry(), now_ms);
+        self.dialer.tick(self.poll.registry(), now_ms, |_| true);
         self.handle_dial_events(now_ms);
 
         self.listeners.tick(self.poll.registry(), now_ms);

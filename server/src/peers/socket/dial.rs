@@ -216,7 +216,14 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         dials.chain(self.lookups.next_timer_ms()).min()
     }
 
-    pub(crate) fn tick(&mut self, registry: &Registry, now_ms: u64) {
+    /// Handles finished lookups and timers. `may_try_gone` says whether a server is worth trying at
+    /// the last known address of a name that [is gone](names::is_gone).
+    pub(crate) fn tick(
+        &mut self,
+        registry: &Registry,
+        now_ms: u64,
+        may_try_gone: impl Fn(K) -> bool,
+    ) {
         for LookupResult { key, found, is_late } in self.lookups.take_results(now_ms) {
             let LookupKey { to, serial, index } = key;
             let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
@@ -226,6 +233,10 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             // its first.
             dial.lookups -= usize::from(!is_late);
             match found {
+                Ok(_) if !may_try_gone(to) && names::is_gone(&dial.hosts[index].host) => {
+                    let error = io::Error::new(io::ErrorKind::NotFound, "no such name");
+                    self.events.push(DialEvent::NotResolved { to, error });
+                }
                 Ok(found) => dial.add(index, &found, now_ms),
                 Err(error) => self.events.push(DialEvent::NotResolved { to, error }),
             }
@@ -427,7 +438,7 @@ mod tests {
             let tokens = dialer.dials[&1].attempts.iter().map(|it| it.connection.token.0);
             assert_eq!(tokens.collect::<Vec<_>>(), expected);
         }
-        dialer.tick(poll.registry(), 5000);
+        dialer.tick(poll.registry(), 5000, |_| true);
         assert!(!dialer.is_dialling(1));
     }
 }

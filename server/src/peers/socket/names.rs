@@ -1,6 +1,9 @@
 //! Resolves the names of servers. Each connect looks them up again. While no name server answers,
 //! the last known addresses are used, as in Java, so that an ensemble can elect and follow a leader
 //! without one. An answer that arrives later and differs is reported, too.
+//!
+//! They are also used after the answer "no such name", which a faulty name server can give for a
+//! running server. But the address may then belong to another one, so callers can ask [`is_gone`].
 
 use crate::peers::timers::{LOOKUP_POLL_MS, LOOKUP_TIMEOUT};
 use crate::system::locks::unpoisoned;
@@ -28,10 +31,16 @@ static NAMES: Mutex<Names> = Mutex::new(Names { last: BTreeMap::new(), pending: 
 type Callback = Box<dyn FnOnce(&[SocketAddr]) + Send>;
 
 struct Names {
-    /// The last answer for each name.
-    last: BTreeMap<String, Vec<SocketAddr>>,
+    /// What is known of each name that has had an address.
+    last: BTreeMap<String, Known>,
     /// Lookups that are in progress.
     pending: BTreeMap<String, Pending>,
+}
+
+struct Known {
+    addresses: Vec<SocketAddr>,
+    /// Whether the last definite answer was "no such name". A timeout does not change this.
+    is_gone: bool,
 }
 
 struct Pending {
@@ -142,7 +151,12 @@ pub(crate) fn parse_ip_literal(HostPort { host, port }: &HostPort) -> Option<Soc
 
 /// Returns the last known addresses of a name, without a lookup.
 pub(crate) fn last_known(HostPort { host, port }: &HostPort) -> Option<Vec<SocketAddr>> {
-    names().last.get(host).cloned().map(|found| with_port(found, *port))
+    names().last.get(host).map(|known| with_port(known.addresses.clone(), *port))
+}
+
+/// Returns whether a name has had an address, and the resolver has since answered that it has none.
+pub(crate) fn is_gone(host: &str) -> bool {
+    names().last.get(host).is_some_and(|known| known.is_gone)
 }
 
 fn look_up_by(
@@ -156,7 +170,7 @@ fn look_up_by(
     }
 
     let mut names = names();
-    let before = names.last.get(host).cloned();
+    let before = names.last.get(host).map(|known| known.addresses.clone());
     let is_pending = names.pending.contains_key(host);
     names
         .pending
@@ -178,6 +192,8 @@ fn look_up_by(
         Err(error) if error.kind() == io::ErrorKind::TimedOut => {
             Ok(with_port(await_late_result(host, before, port, late), port))
         }
+        // `record_gone` has logged it.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(with_port(before, port)),
         Err(error) => {
             warn!(
                 "Cannot resolve {host} ({error}): using its last known address {}",
@@ -201,6 +217,9 @@ fn query_within(
         let found = query(&name).and_then(|found| {
             if found.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(found) }
         });
+        if found.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            record_gone(&name);
+        }
         finish_query(name, found.as_deref().ok());
         // After the limit nothing receives it.
         let _ = sender.send(found);
@@ -213,6 +232,20 @@ fn query_within(
     receiver.recv_timeout(limit).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
+/// Records that a name has no address any more, and logs that once.
+fn record_gone(name: &str) {
+    let mut names = names();
+    let Some(known) = names.last.get_mut(name).filter(|known| !known.is_gone) else { return };
+    known.is_gone = true;
+    let addresses = format_addresses(&known.addresses);
+    drop(names);
+
+    warn!(
+        "Cannot resolve {name} (no such name): using its last known address {addresses} only for \
+         elections, to reach a leader, and to connect back"
+    );
+}
+
 /// Caches the result of a query, and passes it to the callers that have stopped waiting.
 fn finish_query(name: String, found: Option<&[SocketAddr]>) {
     let mut names = names();
@@ -220,7 +253,7 @@ fn finish_query(name: String, found: Option<&[SocketAddr]>) {
         names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
     let has_room = names.last.len() < MAX_NAMES || names.last.contains_key(&name);
     if let Some(found) = found.filter(|_| has_room) {
-        names.last.insert(name, found.to_vec());
+        names.last.insert(name, Known { addresses: found.to_vec(), is_gone: false });
     }
     drop(names);
 
@@ -240,7 +273,7 @@ fn await_late_result(
 ) -> Vec<SocketAddr> {
     let mut names = names();
     let Some(Pending { started, callbacks }) = names.pending.get_mut(host) else {
-        return names.last.get(host).cloned().unwrap_or(before);
+        return names.last.get(host).map_or(before, |known| known.addresses.clone());
     };
 
     if callbacks.len() < MAX_CALLBACKS {
@@ -279,6 +312,24 @@ fn with_port(mut found: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_is_gone_from_a_negative_answer_until_the_next_address() {
+        let name = "gone-test";
+        let address = SocketAddr::from(([127, 0, 7, 1], 0));
+        let is_gone_after = |answer: io::Result<Vec<SocketAddr>>| {
+            let _ = query_within(name, |_| answer, Duration::MAX);
+            is_gone(name)
+        };
+        let failure = || Err(io::Error::other("no name server"));
+
+        assert!(!is_gone_after(Ok(vec![address])));
+        assert!(!is_gone_after(failure()));
+        assert!(is_gone_after(Err(io::ErrorKind::NotFound.into())));
+        assert!(is_gone_after(failure()));
+        assert_eq!(last_known(&HostPort { host: name.to_owned(), port: 0 }), Some(vec![address]));
+        assert!(!is_gone_after(Ok(vec![address])));
+    }
 
     #[test]
     fn the_last_known_addresses_are_used_while_no_name_server_answers() {

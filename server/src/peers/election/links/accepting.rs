@@ -112,6 +112,7 @@ impl ElectionLinks {
             self.drop_link(registry, token);
             let remote = self.remote(registry, sid);
             remote.announced = addresses;
+            remote.is_dial_needed = true;
             if let Some(earlier) = remote.link.take() {
                 self.drop_link(registry, earlier);
                 self.changed.insert(sid);

@@ -7,6 +7,7 @@ use super::remote::Remote;
 use super::{ElectionLinks, Link, Stage};
 use crate::peers::handshake::stages::Preamble;
 use crate::peers::socket::dial::{DialEvent, OutboundConnection};
+use crate::peers::socket::names;
 use crate::peers::timers::{
     CONNECT_BACK_MS, SECURE_CONNECT_BACK_MS, STALE_NOTIFICATION_MS, redial_pause_ms,
 };
@@ -32,10 +33,14 @@ impl ElectionLinks {
         // `announced` has the addresses from the server's own initial message. They are not
         // verified, so they are tried after the configured ones.
         let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();
+        // If the configured names are gone, the announced addresses are only last known ones.
+        let is_outdated = !self.standing.may_try_old_address(sid, Some(remote))
+            && !addresses.is_empty()
+            && addresses.iter().all(|address| names::is_gone(&address.host));
         let announced: Vec<HostPort> = remote
             .announced
             .iter()
-            .filter(|address| !addresses.contains(address))
+            .filter(|address| !is_outdated && !addresses.contains(address))
             .cloned()
             .collect();
         addresses.extend(announced);
@@ -110,6 +115,7 @@ impl ElectionLinks {
     /// Records the outcome of a dial, and reports it if it differs from the last one.
     fn record_port(&mut self, sid: Sid, is_accepting: bool) {
         let Some(remote) = self.remotes.get_mut(&sid) else { return };
+        remote.is_dial_needed = false;
         let was_accepting = std::mem::replace(&mut remote.is_accepting, is_accepting);
         if was_accepting != is_accepting && self.members.contains_key(&sid) {
             self.port_changes.insert(sid, is_accepting);

@@ -38,6 +38,9 @@ pub(super) struct Remote {
     pub warned_at_ms: Option<u64>,
     /// The addresses in its initial message.
     pub announced: Vec<HostPort>,
+    /// Since the last dial has ended, the server has asked this one to connect back, or this one
+    /// had a notification for it while serving. Heartbeats and RPCs do not count.
+    pub is_dial_needed: bool,
     /// The server got an initial message without our address and has not connected back, so the
     /// next message includes the address.
     pub may_need_address: bool,
