@@ -85,6 +85,10 @@ impl ApplyMeter<'_> {
 }
 
 impl Meter for ApplyMeter<'_> {
+    fn missed(&mut self, path: &str) {
+        self.paths.record_miss(path);
+    }
+
     fn read(&mut self, path: &str, bytes: usize) {
         self.paths.record(path, PathUse::Read);
         if let Some(name) = namespace(path) {

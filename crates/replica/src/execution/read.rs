@@ -170,7 +170,8 @@ impl<'a> ReadContext<'a> {
             ReadKind::GetData => {
                 let request = GetDataRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.get_data(path, self.readable(path)?, out);
+                let node = self.readable(path)?;
+                self.get_data(path, node, out);
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Data);
                 }
@@ -179,7 +180,8 @@ impl<'a> ReadContext<'a> {
             ReadKind::GetChildren => {
                 let request = GetChildrenRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.get_children(path, self.readable(path)?, out)?;
+                let node = self.readable(path)?;
+                self.get_children(path, node, out)?;
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Child);
                 }
@@ -198,7 +200,7 @@ impl<'a> ReadContext<'a> {
             ReadKind::GetAllChildrenNumber => {
                 let request = GetAllChildrenNumberRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.check_permission(self.node(Some(path))?, perms::READ)?;
+                self.readable(path)?;
                 out.int(self.tree.all_children_number(path) as i32);
             }
             ReadKind::GetEphemerals => {
@@ -243,7 +245,7 @@ impl<'a> ReadContext<'a> {
         if request.watch {
             self.watch(path, Mode::Standard, Table::Data);
         }
-        node.ok_or(ErrorCode::NO_NODE)?.stat().append_to(out);
+        node.ok_or_else(|| self.miss(path))?.stat().append_to(out);
         self.meter.read(path, 0);
         Ok(())
     }
@@ -301,7 +303,7 @@ impl<'a> ReadContext<'a> {
     }
 
     #[inline(always)]
-    fn readable(&self, path: &str) -> Result<Node<'a>, ReadError> {
+    fn readable(&mut self, path: &str) -> Result<Node<'a>, ReadError> {
         let node = self.node(Some(path))?;
         self.check_permission(node, perms::READ)?;
         Ok(node)
@@ -393,11 +395,17 @@ impl<'a> ReadContext<'a> {
     }
 
     #[inline(always)]
-    fn node(&self, path: Option<&str>) -> Result<Node<'a>, ReadError> {
-        Ok(self
-            .tree
-            .get_cached(required(path)?, &mut self.parent_cache.borrow_mut())
-            .ok_or(ErrorCode::NO_NODE)?)
+    fn node(&mut self, path: Option<&str>) -> Result<Node<'a>, ReadError> {
+        let path = required(path)?;
+        let node = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut());
+        node.ok_or_else(|| self.miss(path))
+    }
+
+    /// Counts a read of a missing znode, and returns its error.
+    #[cold]
+    fn miss(&mut self, path: &str) -> ReadError {
+        self.meter.missed(path);
+        ErrorCode::NO_NODE.into()
     }
 
     #[inline]

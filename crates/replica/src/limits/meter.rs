@@ -11,6 +11,9 @@ pub trait Meter {
     /// A read has returned `bytes` of data, or of names of children, for this path.
     fn read(&mut self, _path: &str, _bytes: usize) {}
 
+    /// A read has found no znode at this path. ZooKeeper's metrics do not count that.
+    fn missed(&mut self, _path: &str) {}
+
     /// A write with `bytes` of data was applied at this path.
     fn written(&mut self, _path: &str, _bytes: usize) {}
 
@@ -79,6 +82,15 @@ impl PathSampler {
     pub fn record(&mut self, path: &str, access: PathUse) {
         if self.is_due() {
             self.push_sample(path, access);
+        }
+    }
+
+    /// Counts a read of a path without a znode. Such a path can be any text, so an invalid one
+    /// counts as `/*`.
+    pub fn record_miss(&mut self, path: &str) {
+        if self.is_due() {
+            let is_valid = oxkeeper_proto::path::validate(path).is_ok();
+            self.push_sample(if is_valid { path } else { "/*" }, PathUse::Read);
         }
     }
 
@@ -262,6 +274,10 @@ impl Meter for ReadMetrics {
     fn read(&mut self, path: &str, bytes: usize) {
         self.paths.record(path, PathUse::Read);
         self.bytes.record(path.as_bytes(), bytes as u64 + STAT_BYTES);
+    }
+
+    fn missed(&mut self, path: &str) {
+        self.paths.record_miss(path);
     }
 }
 

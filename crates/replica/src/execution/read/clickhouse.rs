@@ -115,7 +115,7 @@ impl<'a> ReadContext<'a> {
             if is_exists && part.watch {
                 self.watch(path, Mode::Standard, Table::Data);
             }
-            return Err(ErrorCode::NO_NODE.into());
+            return Err(self.miss(path));
         };
         self.check_read_permission(node, state)?;
 
