@@ -12,7 +12,6 @@
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_replica::limits::meter::PathUse;
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -53,18 +52,26 @@ impl Counts {
     fn requests(self) -> u64 {
         self.reads + self.writes
     }
+
+    fn add(&mut self, other: Self) {
+        self.reads += other.reads;
+        self.writes += other.writes;
+    }
 }
 
-/// Writes `/parent/*` into `pattern`. Returns false for children of the root, which have none.
-fn write_sibling_pattern(path: &str, pattern: &mut String) -> bool {
-    pattern.clear();
-    let Some((parent, _)) = path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else {
-        return false;
-    };
+/// What decides whether the pattern of one parent is reported.
+#[derive(Default)]
+struct Family {
+    total: Counts,
+    /// The requests of the busiest visible child.
+    max_child: u64,
+    /// Whether `total` has requests that no other row can show.
+    has_hidden: bool,
+}
 
-    pattern.push_str(parent);
-    pattern.push_str("/*");
-    true
+/// Returns the parent's path, which is empty for the root.
+fn parent_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 #[derive(Default)]
@@ -73,7 +80,7 @@ struct Window {
     samples: u64,
     /// The number of requests that the samples stand for.
     represented_requests: u64,
-    /// Reused by [`write_sibling_pattern`].
+    /// A reusable buffer for `/parent/*`.
     pattern: String,
 }
 
@@ -83,10 +90,14 @@ impl Window {
         self.represented_requests += u64::from(count);
         self.count(path, path_use, count);
 
-        let mut pattern = std::mem::take(&mut self.pattern);
-        if write_sibling_pattern(path, &mut pattern) {
-            self.count(&pattern, path_use, count);
+        // The root is nobody's child, and a znode named `*` has just been counted as the pattern.
+        if path == "/" || path.ends_with("/*") {
+            return;
         }
+        let mut pattern = std::mem::take(&mut self.pattern);
+        pattern.clear();
+        pattern.extend([parent_of(path), "/*"]);
+        self.count(&pattern, path_use, count);
         self.pattern = pattern;
     }
 
@@ -176,41 +187,73 @@ impl BusyPaths {
     /// Returns the busiest paths, in descending order.
     #[must_use]
     pub fn busiest(&self, now_ms: u64, limit: usize) -> Vec<PathRate> {
-        let windows = self.windows_at(now_ms);
-        let elapsed_ms = windows.previous_ms + now_ms.saturating_sub(windows.began_ms);
+        self.busiest_visible(now_ms, limit, |_| true)
+    }
 
-        let mut sums: HashMap<&str, Counts> = HashMap::new();
-        for (path, counts) in windows.previous.paths.iter().chain(&windows.current.paths) {
-            let sum = sums.entry(path).or_default();
-            sum.reads += counts.reads;
-            sum.writes += counts.writes;
-        }
+    /// Like [`Self::busiest`], but names only the znodes that `is_visible` accepts. The requests for
+    /// other paths count for the pattern of their nearest visible ancestor, or for `/*`.
+    #[must_use]
+    pub fn busiest_visible(
+        &self,
+        now_ms: u64,
+        limit: usize,
+        is_visible: impl Fn(&str) -> bool,
+    ) -> Vec<PathRate> {
+        // `is_visible` may take locks, so the windows must be released first.
+        let (sums, elapsed_ms) = self.sums(now_ms);
 
-        // If one child has most of the requests, only that child is shown.
-        let mut largest: HashMap<String, u64> = HashMap::new();
-        let mut pattern = String::new();
-        for (path, counts) in sums.iter().filter(|(path, _)| !path.ends_with("/*")) {
-            if write_sibling_pattern(path, &mut pattern) {
-                let max = largest.entry(pattern.clone()).or_default();
-                *max = counts.requests().max(*max);
+        let mut rows: Vec<(String, Counts)> = Vec::new();
+        let mut families: HashMap<&str, Family> = HashMap::new();
+        for (path, counts) in &sums {
+            if let Some(parent) = path.strip_suffix("/*") {
+                let mut ancestor = parent;
+                while !ancestor.is_empty() && !is_visible(ancestor) {
+                    ancestor = parent_of(ancestor);
+                }
+                let family = families.entry(ancestor).or_default();
+                family.total.add(*counts);
+                family.has_hidden |= ancestor != parent;
+            } else if is_visible(path) {
+                let family = families.entry(parent_of(path)).or_default();
+                family.max_child = family.max_child.max(counts.requests());
+                rows.push((path.to_string(), *counts));
+            } else {
+                families.entry(parent_of(path)).or_default().has_hidden = true;
             }
         }
-        let is_reported = |path: &str, counts: &Counts| {
-            !path.ends_with("/*")
-                || largest.get(path).is_none_or(|max| *max * 2 < counts.requests())
-        };
 
-        let mut sorted: Vec<(&str, Counts)> =
-            sums.into_iter().filter(|(path, counts)| is_reported(path, counts)).collect();
-        sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.requests()), *path));
+        for (parent, family) in families {
+            // Unrelated applications share the root, so their sum is of interest only if the list
+            // has no room for them.
+            let min_children = if parent.is_empty() { limit as u64 } else { 2 };
+            let total = family.total.requests();
+            let is_spread = family.max_child.saturating_mul(min_children) < total;
+            // A hidden parent has no total of its own.
+            if total > 0 && (family.has_hidden || is_spread) {
+                rows.push((format!("{parent}/*"), family.total));
+            }
+        }
+        rows.sort_unstable_by(|(a, of_a), (b, of_b)| {
+            of_b.requests().cmp(&of_a.requests()).then_with(|| a.cmp(b))
+        });
 
         let rate = |count: u64| count as f64 * 1000.0 / elapsed_ms.max(1000) as f64;
-        let row = |(path, counts): (&str, Counts)| PathRate {
-            path: path.to_owned(),
+        let row = |(path, counts): (String, Counts)| PathRate {
+            path,
             reads: rate(counts.reads),
             writes: rate(counts.writes),
         };
-        sorted.into_iter().take(limit).map(row).collect()
+        rows.into_iter().take(limit).map(row).collect()
+    }
+
+    /// Returns the counts of both windows, and the milliseconds that they cover.
+    fn sums(&self, now_ms: u64) -> (HashMap<Box<str>, Counts>, u64) {
+        let windows = self.windows_at(now_ms);
+        let mut sums = windows.previous.paths.clone();
+        for (path, counts) in &windows.current.paths {
+            sums.entry(path.clone()).or_default().add(*counts);
+        }
+        (sums, windows.previous_ms + now_ms.saturating_sub(windows.began_ms))
     }
 
     /// Locks the windows, and begins a new one if the current one is over.
@@ -275,6 +318,39 @@ mod tests {
             "one child has all of it"
         );
         assert!(paths.windows.lock().expect("not poisoned").current.paths.len() <= MAX_PATHS);
+    }
+
+    #[test]
+    fn load_on_hidden_paths_counts_for_the_nearest_visible_ancestor() {
+        let paths = BusyPaths::new(true, 0);
+        for (path, count) in [
+            ("/app/config", 50),
+            ("/app/absent", 7),
+            ("/app/vault/key", 2),
+            ("/quiet/one", 5),
+            ("/absent", 3),
+            ("/vault/a/b", 1),
+        ] {
+            read(&paths, 1, path, count);
+        }
+
+        let visible = ["/app", "/app/config", "/quiet", "/quiet/one"];
+        let rows = paths.busiest_visible(1, 9, |path| visible.contains(&path));
+        let rows: Vec<_> = rows.iter().map(|row| (row.path.as_str(), row.reads)).collect();
+        assert_eq!(
+            rows,
+            [("/app/*", 59.0), ("/app/config", 50.0), ("/quiet/one", 5.0), ("/*", 4.0)]
+        );
+    }
+
+    #[test]
+    fn children_of_the_root_are_summed_only_if_they_are_too_many_to_list() {
+        let paths = BusyPaths::new(true, 0);
+        for number in 0..5 {
+            read(&paths, 1, &format!("/{number}"), 1);
+        }
+        assert_eq!(paths.busiest(1, 5)[0].path, "/0");
+        assert_eq!(paths.busiest(1, 4)[0].path, "/*");
     }
 
     #[test]

@@ -53,10 +53,10 @@ pub(super) fn overview(
     let watched_paths = attached.views.watched_path_count();
 
     // Check the ACLs first, because `gather` takes locks of its own.
-    let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MAX_BUSY_PATHS);
     let sees_all = bypasses_acls(&services.schemes, ids);
     let may_see = |path: &str| sees_all || authorization::may_see_existing(attached, ids, path);
-    busy_paths.retain(|busy| may_see(&busy.path));
+    let mut busy_paths =
+        services.busy_paths.busiest_visible(services.now().mono_ms, MAX_BUSY_PATHS, may_see);
     let min_rate =
         busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * MIN_REQUEST_SHARE);
     busy_paths.retain(|busy| busy.reads + busy.writes >= min_rate);
@@ -167,24 +167,27 @@ fn latencies(summary: &SummaryReading) -> Latencies {
     }
 }
 
-/// Returns the first components of paths by the number of their requests.
+/// Returns the first components of paths by the number of their requests. Those that the caller
+/// may not see are summed as `/*`.
 fn busiest_namespaces(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> {
-    let mut names: BTreeMap<&str, Namespace> = BTreeMap::new();
+    let shown_as = |name: &str| {
+        Some(format!("/{name}")).filter(|path| may_see(path)).unwrap_or_else(|| "/*".to_owned())
+    };
+    let mut names: BTreeMap<String, Namespace> = BTreeMap::new();
     for (name, summary) in reading.summary_set(SummarySet::ReadPerNamespace) {
-        let row = names.entry(name).or_default();
-        row.reads = summary.count;
-        row.read_bytes = summary.sum;
+        let row = names.entry(shown_as(name)).or_default();
+        row.reads += summary.count;
+        row.read_bytes += summary.sum;
     }
     for (name, summary) in reading.summary_set(SummarySet::WritePerNamespace) {
-        let row = names.entry(name).or_default();
-        row.writes = summary.count;
-        row.write_bytes = summary.sum;
+        let row = names.entry(shown_as(name)).or_default();
+        row.writes += summary.count;
+        row.write_bytes += summary.sum;
     }
 
     let mut sorted: Vec<_> = names.into_iter().collect();
     sorted.sort_by_key(|(_, row)| Reverse(row.reads + row.writes));
-    let rows = sorted.into_iter().map(|(name, row)| Namespace { path: format!("/{name}"), ..row });
-    rows.filter(|row| may_see(&row.path)).take(MAX_NAMESPACES).collect()
+    sorted.into_iter().take(MAX_NAMESPACES).map(|(path, row)| Namespace { path, ..row }).collect()
 }
 
 pub(super) fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
