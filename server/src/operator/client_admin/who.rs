@@ -249,8 +249,38 @@ impl Caller<'_> {
         })
     }
 
+    /// Returns the role of the ephemeral at `path`. That of a sequential one depends on its
+    /// siblings, and is the neutral `owner` if the caller cannot list them.
+    fn own_role(&mut self, path: &str) -> &'static str {
+        let Some((parent, name)) = path.rsplit_once('/') else { return "owner" };
+        let parent = if parent.is_empty() { "/" } else { parent };
+        let parent_stat = self.client_admin.dispatcher.tree().get(parent).map(|node| node.stat());
+        let Some(ticket) = parent_stat.map(|stat| LockNodeName::of(name, &stat)) else {
+            return "owner";
+        };
+        if ticket.sequence.is_none() {
+            return "holder";
+        }
+        if !ticket.is_contender() {
+            return "owner";
+        }
+
+        let Ok(lock) = self.read_from_tree(parent) else { return "owner" };
+        let name = truncate(name, MAX_NAME_BYTES);
+        let mut roles = LockRoles::default();
+        for sibling in &lock.owned {
+            let role = roles.next(sibling.ticket, sibling.owner);
+            if sibling.name == name && sibling.ticket == ticket {
+                return role;
+            }
+        }
+        "owner"
+    }
+
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
         let lock = self.read_from_tree(path)?;
+        let is_ephemeral = lock.owned.iter().any(|owned| owned.name.is_empty());
+        let own_role = is_ephemeral.then(|| self.own_role(path));
         let now_ms = self.client_admin.dispatcher.services.now().wall_ms;
         let mut fan_out = FanOut::new(self.client_admin);
         let LockClients { owners, watchers, watch_count, has_hidden_watcher } =
@@ -264,8 +294,8 @@ impl Caller<'_> {
             let client = session.and_then(|session| owners.get(&session));
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
             let shown = client.filter(|_| is_shown).map(|client| &client.item);
-            let role =
-                if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket, session) };
+            // An ephemeral has no children, so it is the only row.
+            let role = own_role.unwrap_or_else(|| roles.next(owned.ticket, session));
             Owner {
                 role: role.to_owned(),
                 path: child_path(path, &owned.name),
