@@ -54,6 +54,11 @@ impl From<io::Error> for ChangeError {
     }
 }
 
+/// Returns ZooKeeper's name for an error.
+pub(super) fn error_name(code: ErrorCode) -> String {
+    code.name().map_or_else(|| format!("unknown error {}", code.0), str::to_owned)
+}
+
 /// Executes a change for the user with this address and these identities.
 ///
 /// # Errors
@@ -225,18 +230,30 @@ fn send(stream: &mut UnixStream, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<
     fill(&mut frame);
     let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
-    stream.write_all(&frame)
+    stream.write_all(&frame).map_err(explain)
 }
 
 fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
+    stream.read_exact(&mut length).map_err(explain)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_RESPONSE_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
 
     let mut response = vec![0; length];
-    stream.read_exact(&mut response)?;
+    stream.read_exact(&mut response).map_err(explain)?;
     Ok(response)
+}
+
+/// Replaces texts such as "failed to fill whole buffer" with what has happened.
+fn explain(error: io::Error) -> io::Error {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof, WouldBlock};
+
+    let text = match error.kind() {
+        UnexpectedEof | BrokenPipe | ConnectionReset => "the server closed the connection",
+        WouldBlock | TimedOut => "the server did not respond in time",
+        _ => return error,
+    };
+    io::Error::new(error.kind(), text)
 }

@@ -474,7 +474,7 @@ pub(super) fn close_session(client_admin: &ClientAdmin, session: SessionId) -> R
     loopback::close_session(&client_admin.tasks, identities, session, &password).map_err(|error| {
         match error {
             ChangeError::Refused(code) => {
-                format!("the leader rejected closeSession with error code {}", code.0)
+                format!("the leader rejected closeSession with {}", loopback::error_name(code))
             }
             ChangeError::Unreachable(error) => error.to_string(),
         }

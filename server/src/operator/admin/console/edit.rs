@@ -33,6 +33,9 @@ pub(super) fn handle(
     if !path.starts_with('/') || path.len() < 2 {
         return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
     }
+    if let Err(error) = oxkeeper_proto::path::validate(path) {
+        return refuse(400, &format!("Invalid path: {error}."));
+    }
     let version = match query.version.as_deref().map_or(Ok(-1), str::parse) {
         Ok(version) => version,
         Err(_) => return refuse(400, "Invalid version: expected an integer."),
@@ -66,18 +69,22 @@ pub(super) fn handle(
         .collect();
     log::info!("Console: {} {action}s {path} as {}", request.peer, users.join(","));
 
-    let tasks = &attached.tasks;
-    let outcome = match czxid {
-        Some(czxid) => {
-            let check = || check_czxid(attached, &ids, path, czxid);
-            loopback::execute_checked_change(tasks, request.peer, ids.clone(), path, &change, check)
+    // The change is sent right after the check.
+    let mut was_sent = false;
+    let check = || {
+        if let Some(czxid) = czxid {
+            check_czxid(attached, &ids, path, czxid)?;
         }
-        None => loopback::execute_change(tasks, request.peer, ids, path, &change),
+        was_sent = true;
+        Ok(())
     };
-    response_for(outcome)
+    let tasks = &attached.tasks;
+    let outcome =
+        loopback::execute_checked_change(tasks, request.peer, ids.clone(), path, &change, check);
+    response_for(outcome, was_sent)
 }
 
-fn response_for(outcome: Result<(), ChangeError>) -> Response {
+fn response_for(outcome: Result<(), ChangeError>, was_sent: bool) -> Response {
     match outcome {
         Ok(()) => answer(Ok(EditResponse { done: true })),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(
@@ -94,12 +101,26 @@ fn response_for(outcome: Result<(), ChangeError>) -> Response {
         Err(ChangeError::Refused(ErrorCode::NO_AUTH)) => {
             refuse(403, "Permission denied by the ACL.")
         }
-        Err(ChangeError::Refused(error)) => {
-            refuse(409, &format!("The request failed with ZooKeeper error code {}.", error.0))
+        Err(ChangeError::Refused(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS)) => {
+            refuse(409, "An ephemeral znode cannot have children (NoChildrenForEphemerals).")
         }
-        Err(ChangeError::Unreachable(error)) => {
-            refuse(500, &format!("The request to the server failed: {error}."))
+        Err(ChangeError::Refused(code)) => {
+            refuse(409, &format!("The server rejected the change: {}.", loopback::error_name(code)))
         }
+        Err(ChangeError::Unreachable(error)) if was_sent => refuse(
+            503,
+            &format!(
+                "The change was not confirmed: {error}. It may still take effect, so check the \
+                 znode before you try again."
+            ),
+        ),
+        Err(ChangeError::Unreachable(error)) => refuse(
+            503,
+            &format!(
+                "Nothing was changed: {error}. Check that this server has a quorum and accepts \
+                 writes."
+            ),
+        ),
     }
 }
 
