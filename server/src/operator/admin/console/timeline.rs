@@ -1,5 +1,5 @@
 //! The console's timeline of the last hour: throughput, latency and fsync time every five seconds,
-//! plus leader changes and failed health checks.
+//! plus elections and failed health checks.
 //!
 //! A background thread records it continuously, so it is available after an incident.
 //! [`MAX_SAMPLES`] and [`MAX_EVENTS`] bound its memory.
@@ -208,7 +208,8 @@ struct Sampler {
     polls: u32,
     histograms: Histograms,
     sampled_ms: u64,
-    leader: Option<Sid>,
+    /// The last leader, and how many had been found by then. The same server can win again.
+    term: Option<(Sid, u64)>,
 }
 
 impl Sampler {
@@ -219,7 +220,7 @@ impl Sampler {
             polls: 0,
             histograms: Histograms::default(),
             sampled_ms: 0,
-            leader: None,
+            term: None,
         }
     }
 
@@ -236,11 +237,11 @@ impl Sampler {
         let conditions = conditions(&dispatcher);
         {
             let mut records = unpoisoned(self.records.lock());
-            if let Some((leader, counts)) = current_leader
-                && self.leader != Some(leader)
-            {
-                records.record_event(now.wall_ms, describe_election(leader, &counts));
-                self.leader = Some(leader);
+            if let Some((leader, counts)) = current_leader {
+                let term = (leader, counts.leaders_found_by_cause.iter().sum());
+                if self.term.replace(term) != Some(term) {
+                    records.record_event(now.wall_ms, describe_election(leader, &counts));
+                }
             }
             records.record_conditions(now.wall_ms, conditions);
         }
