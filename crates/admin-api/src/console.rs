@@ -1,6 +1,7 @@
 //! Response types for the web console's overview, charts, znode browser and change history.
 
-use crate::{MissingMember, Session};
+use crate::members::ConsoleResponse;
+use crate::{MissingMember, OnMember, Session};
 use serde::{Deserialize, Serialize};
 
 /// The response of `/api/overview`.
@@ -42,6 +43,13 @@ pub struct Overview {
     pub members: Vec<Member>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elections: Option<Elections>,
+}
+
+/// The response of `/api/consoles`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Consoles {
+    /// One for each member that has responded.
+    pub consoles: Vec<OnMember<ConsoleResponse>>,
 }
 
 /// A distribution of latencies.

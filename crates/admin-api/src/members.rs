@@ -26,6 +26,23 @@ pub enum Request {
     Disconnect(Disconnect),
     Close(Close),
     Authors(Authors),
+    Console(Console),
+}
+
+/// Asks where the member serves its console.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Console {}
+
+/// The response to [`Console`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConsoleResponse {
+    /// `None` if the console is disabled, or its port is not configured.
+    pub port: Option<u16>,
+    /// `None` if the AdminServer listens on all addresses.
+    pub address: Option<IpAddr>,
+    pub requires_https: bool,
 }
 
 /// Asks for [`Clients`](crate::clients::Clients).

@@ -32,6 +32,7 @@ routes! {
     Beans "/api/beans";
     Changes "/api/changes";
     Clients "/api/clients";
+    Consoles "/api/consoles";
     Disconnect "/api/disconnect";
     EndSession "/api/end_session";
     EnsembleClients "/api/ensemble_clients";

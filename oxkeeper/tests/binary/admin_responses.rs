@@ -60,6 +60,7 @@ const TARGETS: &[&str] = &[
     "/api/beans",
     "/api/changes?path=/locked",
     "/api/clients",
+    "/api/consoles",
     "/api/disconnect?session=x",
     "/api/end_session?session=x",
     "/api/ensemble_clients",

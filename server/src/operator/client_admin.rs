@@ -19,6 +19,7 @@
 mod authors;
 mod cli_requests;
 mod clients;
+mod consoles;
 mod end_session;
 mod fan_out;
 mod handlers;

@@ -156,6 +156,7 @@ pub const RULES: &[Rule] = &[
             Route(R::Session),
             Route(R::Overview),
             Route(R::History),
+            Route(R::Consoles),
         ],
         access: Access::Console,
         remote: Remote::Superuser(Grant::Console),

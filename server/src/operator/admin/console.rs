@@ -3,7 +3,7 @@
 //! | module | routes |
 //! |---|---|
 //! | `overview` | `overview`, `watches`: statistics of this server |
-//! | [`crate::operator::client_admin`] | `ensemble_clients`, `session`, `who`: clients |
+//! | [`crate::operator::client_admin`] | `ensemble_clients`, `session`, `who`: clients; `consoles` |
 //! | `changes` | `changes`: the change history of a znode |
 //! | `barrier` | access control for that history |
 //! | `timeline` | `timeline`: metrics and events of the last hour |
@@ -118,6 +118,7 @@ pub(super) fn handle(
             }
         }
         (_, Some(Route::EnsembleClients)) => one_line(client_admin.heaviest_clients(ids)),
+        (_, Some(Route::Consoles)) => one_line(client_admin.consoles()),
         (_, Some(Route::Session)) => {
             let SessionQuery { id } = request.parameters();
             one_line(client_admin.session_details(ids, &id.unwrap_or_default()))

@@ -14,8 +14,9 @@ use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::client_admin::Connection;
 use oxkeeper_admin_api::clients::{Clients, Watch};
 use oxkeeper_admin_api::members::{
-    Authors, AuthorsResponse, Client, ClientResponse, Close, CloseResponse, Disconnect,
-    DisconnectResponse, Heaviest, Lock, LockResponse, LockWatcher, Request,
+    Authors, AuthorsResponse, Client, ClientResponse, Close, CloseResponse, Console,
+    ConsoleResponse, Disconnect, DisconnectResponse, Heaviest, Lock, LockResponse, LockWatcher,
+    Request,
 };
 use oxkeeper_admin_api::{Session, to_line};
 use oxkeeper_auth::{Identity, user_name};
@@ -90,6 +91,7 @@ requests! {
     Lock => LockResponse, lock;
     Disconnect => DisconnectResponse, disconnect;
     Close => CloseResponse, close;
+    Console => ConsoleResponse, super::consoles::own_console;
     Authors => Option<AuthorsResponse>, authors::respond;
 }
 
