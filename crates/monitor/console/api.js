@@ -3,8 +3,13 @@
 /** @import { Responses } from './responses' */
 /** @typedef {Record<string, string | number | undefined>} Query */
 
-/** Without a timeout, a hung server would stop the polling and keep looking healthy. */
+/** Without a timeout, a hung server would stop the polling permanently. */
 const READ_TIMEOUT_MS = 30_000;
+/** Longer than the server waits for a write, so that its own explanation arrives first. */
+const WRITE_TIMEOUT_MS = 60_000;
+/** What a proxy answers if the server is down or hung. */
+const GATEWAY_STATUSES = [502, 503, 504];
+const NO_RESPONSE = 'The server did not respond.';
 
 /** USER:PASSWORD for digest authentication. It is kept only in memory. */
 let credentials = '';
@@ -18,6 +23,10 @@ class HttpError extends Error {
     super(message);
     this.status = status;
   }
+}
+
+class NoResponseError extends Error {
+  message = NO_RESPONSE;
 }
 
 /** A proxy has answered instead of the server, usually because the login there has expired. */
@@ -48,8 +57,13 @@ export function hasCredentials() {
  * @param {Query} query
  * @returns {Promise<Responses[Endpoint]>}
  */
-export function get(endpoint, query = {}) {
-  return request(endpoint, query, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
+export async function get(endpoint, query = {}) {
+  const sent = credentials;
+  const response = request(endpoint, query, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
+  await Promise.allSettled([response]);
+
+  // A response for the previous user must not reach the page after a logout.
+  return sent === credentials ? response : get(endpoint, query);
 }
 
 /**
@@ -58,7 +72,14 @@ export function get(endpoint, query = {}) {
  * @param {Uint8Array} [body]
  */
 export async function post(endpoint, query, body) {
-  await request(endpoint, query, { method: 'POST', body });
+  const signal = AbortSignal.timeout(WRITE_TIMEOUT_MS);
+  try {
+    await request(endpoint, query, { method: 'POST', body, signal });
+  } catch (error) {
+    if (!(error instanceof NoResponseError)) throw error;
+    const advice = 'The change may still take effect, so check before you try again.';
+    throw new Error(`${NO_RESPONSE} ${advice}`, { cause: error });
+  }
 }
 
 /**
@@ -98,13 +119,24 @@ async function request(endpoint, query, options) {
     cache: 'no-store',
     // A redirect leads to a login page, which must not receive the password.
     redirect: 'manual',
-  });
+  }).catch(failWithoutResponse);
   const isJson = response.headers.get('Content-Type')?.startsWith('application/json') ?? false;
-  if (response.ok && isJson) return response.json();
+  if (response.ok && isJson) return response.json().catch(failWithoutResponse);
   if (isFromProxy(response, isJson)) throw new ProxyError(response);
 
   const body = await response.json().catch(() => null);
-  throw new HttpError(response.status, body?.error || `HTTP status ${response.status}`);
+  if (!body?.error && GATEWAY_STATUSES.includes(response.status)) failWithoutResponse();
+
+  const status = `The request failed: ${response.statusText || 'error'} (HTTP ${response.status}).`;
+  throw new HttpError(response.status, body?.error || status);
+}
+
+/**
+ * Replaces the browser's own texts, such as "Failed to fetch" and "signal timed out".
+ * @returns {never}
+ */
+function failWithoutResponse() {
+  throw new NoResponseError();
 }
 
 /** Returns a value even without a login, because the server recognises the console by it. */

@@ -2,20 +2,25 @@
 
 import { initLogin, showLogin } from './account.js';
 import * as api from './api.js';
+import { blankPage } from './blank_page.js';
 import { byId, setAttributes, setText } from './dom.js';
 import { currentRoute, treeUrl } from './routes.js';
 import { initTheme } from './theme.js';
 import * as clients from './views/clients.js';
 import { showBlocked, showHealth, showUnreachable } from './views/health.js';
 import * as overview from './views/overview.js';
+import { showScope } from './views/scope.js';
 import * as session from './views/session.js';
 import * as topZnodes from './views/top_znodes.js';
 import * as tree from './views/tree.js';
 import * as watches from './views/watches.js';
 
+/** @import { Health } from './responses' */
 /** @import { Route, View } from './routes.js' */
 
 const POLL_INTERVAL_MS = 2000;
+/** The server answers /api/health without waiting for a disk or peer, so this means that it hangs. */
+const HEALTH_TIMEOUT_MS = 4000;
 /**
  * Each key is the view's name in URLs, and the id of its section.
  * @type {Record<string, View>}
@@ -35,7 +40,7 @@ let hasSettings = false;
 let proxyError = null;
 
 initTheme();
-initLogin(navigate);
+initLogin({ mayLogOut: tree.mayDiscardChanges, onChange: changeUser });
 addEventListener('hashchange', navigate);
 document.addEventListener('keydown', handleShortcut);
 document.addEventListener('visibilitychange', poll);
@@ -55,10 +60,22 @@ function navigate() {
   for (const name of Object.keys(VIEWS)) byId(name).hidden = name !== route.view;
   document.body.classList.toggle('tree', route.view === 'tree');
 
+  showScope(VIEWS[route.view].scope);
   hasSettings = false;
   proxyError = null;
   VIEWS[route.view].open?.(route, previous);
   poll();
+}
+
+/** @param {{ endsLogin: boolean }} change */
+function changeUser({ endsLogin }) {
+  // Correcting a mistyped password must not cost an edit.
+  const keepsEdit = api.hasCredentials() && tree.hasUnsavedChanges();
+  if (endsLogin && !keepsEdit) {
+    for (const view of Object.values(VIEWS)) view.forget?.();
+    blankPage();
+  }
+  navigate();
 }
 
 async function poll() {
@@ -69,11 +86,14 @@ async function poll() {
 
   isPolling = true;
   try {
-    const health = await api.get('health');
+    const health = await readHealth();
     // If a proxy forwards only this request without a login, the banner must not flicker.
     if (!proxyError) showHealth(health);
     VIEWS[route.view].showHealth?.(health);
-    await refreshView(route.view);
+
+    // A view may be slow on a healthy server, so only another health request can tell a hang.
+    const timer = setTimeout(() => readHealth().catch(showFailure), HEALTH_TIMEOUT_MS);
+    await refreshView(route.view, health).finally(() => clearTimeout(timer));
     proxyError = null;
   } catch (error) {
     hasSettings = false;
@@ -84,20 +104,31 @@ async function poll() {
   if (route !== polled) poll();
 }
 
+/** Reports an outage early, but keeps waiting: a proxy may be asking for a password. */
+function readHealth() {
+  const timer = setTimeout(showOutage, HEALTH_TIMEOUT_MS);
+  return api.get('health').finally(() => clearTimeout(timer));
+}
+
+function showOutage() {
+  showUnreachable();
+  for (const view of Object.values(VIEWS)) view.showOutage?.();
+}
+
 /** @param {unknown} error */
 function showFailure(error) {
   proxyError = error instanceof api.ProxyError ? error : null;
+  showOutage();
 
   // The server denies its health to nobody, so a denial also comes from a proxy.
-  if (proxyError || api.isDenied(error)) {
-    showBlocked(api.errorMessage(error));
-  } else {
-    showUnreachable();
-  }
+  if (proxyError || api.isDenied(error)) showBlocked(api.errorMessage(error));
 }
 
-/** @param {string} name */
-async function refreshView(name) {
+/**
+ * @param {string} name
+ * @param {Health} health
+ */
+async function refreshView(name, health) {
   const view = VIEWS[name];
   const requests = [view.refresh()];
   // The tree needs only the settings, not the statistics.
@@ -118,6 +149,12 @@ async function refreshView(name) {
   byId('refused').hidden = !denial;
   setText('refused', denial ? api.errorMessage(denial.reason) : '');
   if (view === clients || view === session) byId(name).hidden = Boolean(denial);
+
+  // Whoever may not read the overview gets nothing but health.
+  const [, settings] = results;
+  const isShutOut = settings?.status === 'rejected' && api.isDenied(settings.reason);
+  document.body.classList.toggle('health-only', isShutOut);
+  showScope(view.scope, health.members);
 }
 
 /** @param {View} view */

@@ -3,6 +3,7 @@
 /** The response of each GET endpoint under /api. */
 export interface Responses {
   changes: Changes;
+  consoles: { consoles: ConsoleAddress[] };
   ensemble_clients: EnsembleClients;
   health: Health;
   history: Timeline;
@@ -43,6 +44,13 @@ export interface Member {
   agrees: boolean | null;
   address: string;
   client: string;
+}
+
+export interface ConsoleAddress {
+  member: number | null;
+  port: number | null;
+  address: string | null;
+  requires_https: boolean;
 }
 
 export interface Overview {

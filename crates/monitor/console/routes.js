@@ -19,6 +19,9 @@ import { element } from './dom.js';
  * @property {() => Promise<void>} refresh Called on each poll while the view is visible.
  * @property {(health: Health) => void} [showHealth] Receives /api/health.
  * @property {(overview: Overview) => void} [showOverview] Receives /api/overview.
+ * @property {() => void} [showOutage] Called if the server cannot be reached.
+ * @property {() => void} [forget] Drops the responses that the view has kept for a user.
+ * @property {string} [scope] For a view of only one member: the words before that member's name.
  */
 
 /** @returns {Route} */

@@ -15,6 +15,8 @@ let listing = null;
 onSubmit('child-filter', () => openPage({ filter: filterInput.value }));
 onClick('next', () => openPage({ after: listing?.children.at(-1) ?? '' }));
 onClick('previous', () => openPage({ before: listing?.children[0] ?? '' }));
+// Back returns to this position.
+onClick('children', () => history.replaceState({ childrenTop: byId('children').scrollTop }, ''));
 
 /** @param {string} filter */
 export function resetChildren(filter) {
@@ -28,11 +30,11 @@ export function resetChildren(filter) {
  */
 export function showChildren(znode, filter) {
   if (znode === listing) return;
-  if (!listing) byId('children').scrollTo(0, 0);
+  const isFirst = !listing;
 
   // A refresh never hides the filter, because the operator may be typing in it.
   const needsFilter = znode.child_count >= MIN_CHILDREN_FOR_FILTER || filter !== '';
-  if (needsFilter || !listing) byId('child-filter').hidden = !needsFilter;
+  if (needsFilter || isFirst) byId('child-filter').hidden = !needsFilter;
   listing = znode;
 
   const { children, first, matching } = znode;
@@ -47,6 +49,7 @@ export function showChildren(znode, filter) {
   byId('previous').toggleAttribute('disabled', first === 0);
   byId('next').toggleAttribute('disabled', first + children.length >= matching);
   setText('range', rangeText(znode));
+  if (isFirst) byId('children').scrollTo(0, history.state?.childrenTop ?? 0);
 }
 
 /**
@@ -64,7 +67,7 @@ function childLink(parent, name, marks) {
 
 /** @param {Znode} znode */
 function rangeText({ children, first, matching }) {
-  if (!children.length) return matching ? 'No more.' : 'No matches.';
+  if (!children.length) return matching ? 'No more.' : 'No matches. The filter is case-sensitive.';
   if (children.length === matching) return format.count(matching, 'match', 'matches');
 
   const last = first + children.length;

@@ -46,6 +46,7 @@ onClick('edit', () => {
   valuePane.startEditing();
 });
 onClick('cancel', () => {
+  if (!mayDiscardChanges()) return;
   valuePane.stopEditing();
   showStatus('');
   render();
@@ -65,15 +66,26 @@ export function unsavedPath() {
   return valuePane.hasChanges ? znode.route.path : null;
 }
 
+/** Asks the operator if there are unsaved changes. */
+export function mayDiscardChanges() {
+  const path = unsavedPath();
+  return !path || confirm(`Discard your changes to ${format.escaped(path)}?`);
+}
+
+/** Drops what has been loaded, and any edit. */
+export function forget() {
+  znode = new LiveZnode(znode.route);
+  isOpening = true;
+  valuePane.reset();
+  panel.hidden = true;
+}
+
 /**
  * Starts afresh at a znode, unless it is being edited. Paging or a login does not call this.
  * @param {string} path
  */
 export function select(path) {
-  if (path === znode.route.path && valuePane.isEditing) return;
-  isOpening = true;
-  valuePane.reset();
-  panel.hidden = true;
+  if (path !== znode.route.path || !valuePane.isEditing) forget();
 }
 
 /** @param {Route} route */
@@ -115,7 +127,7 @@ function showFirstResponse(content) {
   panel.className = layout(content);
   setDefinitions('stat', {});
   if (!content.may_read) {
-    valuePane.reset();
+    if (!valuePane.hasChanges) valuePane.reset();
     showLogin();
   }
 }
@@ -250,10 +262,13 @@ async function writeIfUnchanged(action, bytes) {
   const { czxid, version } = expected ?? {};
 
   // The server checks both values, but after a rollback to 0.4.0 it would ignore the czxid.
-  await refresh();
-  const conflict = isVisible(target) ? describeConflict() : 'You have left the znode.';
-  if (conflict)
-    throw new Error(`${conflict} Nothing was ${action === 'set' ? 'saved' : 'deleted'}.`);
+  const obstacle = await refresh().then(
+    () => (isVisible(target) ? describeConflict() : 'You have left the znode.'),
+    api.errorMessage,
+  );
+  if (obstacle) {
+    throw new Error(`${obstacle} Nothing was ${action === 'set' ? 'saved' : 'deleted'}.`);
+  }
 
   await api.post('node', { do: action, path: target.route.path, czxid, version }, bytes);
   return { czxid, version };

@@ -13,16 +13,25 @@ import { showNotice } from './notices.js';
 
 export const panel = byId('lock');
 
+/** `who` scans the children and queries every member, so it pauses this many times its duration. */
+const PAUSE_FACTOR = 2;
+
 /**
- * The `childrenKey` of what is shown; undefined until the first response.
- * @type {string | null | undefined}
+ * The `childrenKey` of what is shown, and when to read it again even without a change.
+ * @type {?{ key: ?string, expiresMs: number }}
  */
-let shownKey;
+let shown = null;
+let isServing = true;
 
 export function open() {
-  shownKey = undefined;
+  shown = null;
   panel.hidden = true;
   showNotice('Searching…');
+}
+
+/** @param {boolean} value Whether the server is known to have the ensemble's current data. */
+export function setServing(value) {
+  isServing = value;
 }
 
 /**
@@ -30,23 +39,25 @@ export function open() {
  * @param {AbortSignal} navigation
  */
 export async function refresh({ path }, navigation) {
-  // `who` queries every member, so it runs only after a change.
   const key = childrenKey(await readStat(path));
   if (navigation.aborted) return;
 
-  if (key !== shownKey) {
+  // Connections and watches change without any change to the znode.
+  const isCurrent = key === shown?.key && performance.now() < shown.expiresMs;
+  if (panel.hidden || !isCurrent) {
     if (!panel.hidden && isInUse('lock')) {
-      showNotice('The znode has changed. Clear the selection to update this list.');
+      showNotice('This list may be outdated. Clear the selection to update it.');
       return;
     }
 
+    const startMs = performance.now();
     const who = await api.get('who', { path });
     if (navigation.aborted) return;
-    shownKey = key;
+    const endMs = performance.now();
+    shown = { key, expiresMs: endMs + PAUSE_FACTOR * (endMs - startMs) };
     render(who);
   }
-  panel.hidden = false;
-  showNotice('');
+  showNotice(isServing ? '' : 'This list may be outdated: this server does not serve writes.');
 }
 
 /** @param {Who} who */
@@ -64,6 +75,7 @@ function render(who) {
   setList('lock-missing', warnings);
 
   setText('owners-title', ownersTitle(who));
+  setText('owners-time', `Read at ${format.time(Date.now())}.`);
   byId('owners').hidden = !ephemerals.length;
   setTable('owners', ephemerals, [
     ['Role', row => row.role],

@@ -33,9 +33,13 @@ onSubmit('find', () => {
   if (SESSION_ID.test(text)) location.hash = sessionUrl(text);
 });
 
+export function forget() {
+  response = null;
+}
+
 export function open() {
   // The list may have been loaded with other credentials.
-  response = null;
+  forget();
   setChildren('connections', []);
 }
 

@@ -38,8 +38,32 @@ const CHARTS = [
 /** @type {Sample[]} */
 let samples = [];
 
+/** @type {?Health} */
+let lastHealth = null;
+
+export const scope = 'The charts, events and statistics are those of';
+
+export function forget() {
+  samples = [];
+  byId('statistics').hidden = true;
+}
+
+export function showOutage() {
+  setTable(
+    'members',
+    lastHealth?.members ?? [],
+    [
+      ['Server', memberName],
+      ['State', member => (member.is_self ? 'cannot be reached' : 'unknown')],
+      ['Quorum address', member => member.address],
+    ],
+    member => member.is_self,
+  );
+}
+
 export async function refresh() {
   const timeline = await api.get('history', { since: samples.at(-1)?.[0] ?? 0 });
+  byId('statistics').hidden = false;
   samples.push(...timeline.samples);
   const endMs = samples.at(-1)?.[0] ?? 0;
   samples = samples.filter(([ms]) => endMs - ms <= MAX_RANGE_MS);
@@ -63,6 +87,7 @@ export async function refresh() {
 
 /** @param {Health} health */
 export function showHealth(health) {
+  lastHealth = health;
   byId('ensemble').hidden = health.role === 'standalone';
 
   // With a plain `clientPort`, no member's line has a client address.
@@ -74,7 +99,7 @@ export function showHealth(health) {
     'members',
     health.members,
     [
-      ['Server', member => member.sid + (member.is_self ? ' (this server)' : '')],
+      ['Server', memberName],
       [
         'Role',
         member => (member.state === 'missing' || isLooking(member, health) ? null : member.role),
@@ -113,6 +138,11 @@ export function showOverview(overview) {
       'Requests resubmitted': elections.handed_on,
     }),
   });
+}
+
+/** @param {Member} member */
+function memberName(member) {
+  return member.sid + (member.is_self ? ' (this server)' : '');
 }
 
 /** @param {Incident} event */

@@ -40,10 +40,16 @@ export async function refresh() {
     const session = await api.get('session', { id });
     if (id === sessionId && !isInUse('session-stats')) render(session);
   } catch (error) {
-    if (id !== sessionId || !api.hasStatus(error, 400, 404)) throw error;
+    if (id !== sessionId) throw error;
     clear();
     setText('client-state', api.errorMessage(error));
+    if (!api.hasStatus(error, 400, 404)) throw error;
   }
+}
+
+export function showOutage() {
+  clear();
+  setText('client-state', 'The state of this session is unknown until the server responds.');
 }
 
 function clear() {

@@ -7,6 +7,8 @@ import { patternLink } from '../routes.js';
 
 /** @import { Overview } from '../responses' */
 
+export const scope = 'Reads are counted only for the clients of';
+
 export async function refresh() {
   const largest = await api.get('largest');
   const scanned = format.count(largest.searched, 'znode');
@@ -47,9 +49,10 @@ export function showOverview(overview) {
 /** @param {Overview} overview */
 function busyPathsCaption(overview) {
   if (!overview.busy_paths_on) return 'Disabled by oxkeeper.busyPaths.enabled=false.';
-  if (!overview.busy_paths.length) return 'No recent requests.';
+  if (!overview.busy_paths.length) return 'No recent reads on this server, and no recent writes.';
   return (
     'Reads on this server and writes on all servers in the last 10 to 20 seconds. ' +
-    'Paths below 1 % of the busiest are omitted.'
+    'A path that ends in /* sums up the children, and any path below them that does not exist ' +
+    'or that you cannot read. Paths below 1 % of the busiest are omitted.'
   );
 }

@@ -2,14 +2,13 @@
 
 import * as api from '../api.js';
 import { byId, onClick, onSubmit, setAttributes, typedById } from '../dom.js';
-import * as format from '../format.js';
 import { currentRoute, parentPath, treeUrl, znodeLink } from '../routes.js';
 import * as dataTab from '../tree/data_tab.js';
 import * as historyTab from '../tree/history_tab.js';
 import { showNotice, showStatus } from '../tree/notices.js';
 import * as ownersTab from '../tree/owners_tab.js';
 
-/** @import { Overview } from '../responses' */
+/** @import { Health, Overview } from '../responses' */
 /** @import { Route } from '../routes.js' */
 
 /**
@@ -43,6 +42,17 @@ onClick('up', () => {
   location.hash = treeUrl(parentPath(route.path), { tab: route.tab });
 });
 
+// Covers a reload, a closed tab and links to other pages.
+addEventListener('beforeunload', event => {
+  if (hasUnsavedChanges()) event.preventDefault();
+});
+
+export function hasUnsavedChanges() {
+  return dataTab.unsavedPath() !== null;
+}
+
+export const mayDiscardChanges = dataTab.mayDiscardChanges;
+
 /**
  * Asks before a route discards unsaved changes, and returns to them if the operator declines.
  * @param {Route} next
@@ -50,9 +60,7 @@ onClick('up', () => {
 export function guardUnsavedChanges(next) {
   const path = dataTab.unsavedPath();
   if (!path || next.view !== 'tree' || next.path === path) return;
-  if (!confirm(`Discard your changes to ${format.escaped(path)}?`)) {
-    history.replaceState(null, '', treeUrl(path));
-  }
+  if (!mayDiscardChanges()) history.replaceState(null, '', treeUrl(path));
 }
 
 /**
@@ -88,6 +96,20 @@ export function showOverview(overview) {
   dataTab.allowEditing(overview.edit);
 }
 
+/** @param {Health} health */
+export function showHealth(health) {
+  ownersTab.setServing(health.serving === 'all');
+}
+
+export function showOutage() {
+  ownersTab.panel.hidden = true;
+  showNotice('Cannot update this view: the server cannot be reached.');
+}
+
+export function forget() {
+  dataTab.forget();
+}
+
 export function focusPath() {
   pathInput.focus();
   pathInput.select();
@@ -99,8 +121,10 @@ async function refreshTab(signal) {
     await activeTab.refresh(route, signal);
   } catch (error) {
     if (signal.aborted) return;
-    // After other errors the content stays, so that an outage does not interrupt an edit.
-    if (api.isDenied(error) || api.hasStatus(error, 404)) activeTab.panel.hidden = true;
+    // After other errors data stays, so that an outage does not interrupt an edit. Old owners would
+    // mislead.
+    const isGone = api.isDenied(error) || api.hasStatus(error, 404);
+    if (isGone || activeTab === ownersTab) activeTab.panel.hidden = true;
     showNotice(`Cannot update this view: ${api.errorMessage(error)}`);
     throw error;
   } finally {

@@ -5,6 +5,8 @@ import { setTable, setText } from '../dom.js';
 import * as format from '../format.js';
 import { patternLink } from '../routes.js';
 
+export const scope = 'These are the watches of the clients of';
+
 export async function refresh() {
   const { paths, watches } = await api.get('watches');
   const title =
