@@ -6,7 +6,8 @@ const assert = require('node:assert');
 const path = require('node:path');
 const axe = require('axe-core');
 const puppeteer = require('puppeteer-core');
-const testLiveTree = require('./live.js');
+const { testLiveTree } = require('./live.js');
+const { testAsUser, testRemoteCaller } = require('./user.js');
 const testValues = require('./values.js');
 
 const [what, addresses, pictures] = process.argv.slice(2);
@@ -209,6 +210,17 @@ async function live([base]) {
   bases[0] = await testLiveTree(page, base, { has, text, picture, dialogs });
 }
 
+// One of three members, as a user who is not the superuser.
+async function user([base, ...others]) {
+  bases[0] = await testAsUser(page, base, { has, text, picture, dialogs }, others);
+}
+
+// With this host name, the server treats the browser as a caller on another machine.
+async function remote([base]) {
+  bases[0] = `http://zk1.test:${new URL(base).port}`;
+  await testRemoteCaller(page, bases[0], { has, picture });
+}
+
 // The leader of three members, one of which was killed.
 async function missing([base]) {
   await open(base);
@@ -247,6 +259,19 @@ async function without([base]) {
   assert.strictEqual(await page.$$eval('#members tr.bad', rows => rows.length), 2);
   await has('#events', 'no ');
   await picture('no-quorum');
+
+  // Another member may have given the lock away.
+  await open(base, '#/tree/?tab=who');
+  await has('#notice', 'may be outdated');
+
+  await open(base, '#/tree/edited');
+  await page.click('#account summary');
+  await page.type('#user', 'user');
+  await page.type('#password', 'password\n');
+  await page.locator('#edit').click();
+  await page.keyboard.type('new');
+  await page.click('#save');
+  await has('#note', 'Nothing was changed');
 }
 
 async function full([base]) {
@@ -259,7 +284,7 @@ async function full([base]) {
 (async () => {
   const browser = await puppeteer.launch({
     executablePath: process.env.CHROMIUM || '/usr/bin/chromium',
-    args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'],
+    args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', `--host-resolver-rules=MAP zk1.test ${new URL(bases[0]).hostname}`],
   });
   try {
     page = await browser.newPage();
@@ -274,10 +299,11 @@ async function full([base]) {
     });
     await page.setViewport({ width: 1366, height: 768 });
     await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: 'light' }]);
-    await { alone, live, missing, without, full }[what](bases);
+    await { alone, live, user, remote, missing, without, full }[what](bases);
     // A server that serves nobody says so in the status of some answers.
-    assert.deepStrictEqual(wrong.filter(said => what === 'alone' || !said.includes('503')), []);
-    assert.deepStrictEqual([...asked], bases.map(base => new URL(base).origin));
+    const expectedStatuses = { alone: [], user: [400, 403], remote: [403] }[what] ?? [503];
+    assert.deepStrictEqual(wrong.filter(said => !expectedStatuses.some(status => said.includes(status))), []);
+    assert.deepStrictEqual([...asked], [new URL(bases[0]).origin]);
     console.log('the console works');
   } finally {
     await browser.close();

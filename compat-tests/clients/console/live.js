@@ -237,7 +237,7 @@ async function childrenAreSortedNaturallyAndMarked({ page, show, write, has, pic
  * @param {Parameters<typeof createFixture>} parameters
  * @returns {Promise<string>} The proxy's origin.
  */
-module.exports = async function testLiveTree(...parameters) {
+async function testLiveTree(...parameters) {
   const fixture = await createFixture(...parameters);
   for (const test of [
     deleteNeedsAcknowledgement,
@@ -253,4 +253,6 @@ module.exports = async function testLiveTree(...parameters) {
     await test(fixture);
   }
   return fixture.origin;
-};
+}
+
+module.exports = { PREFIX, createFixture, testLiveTree };

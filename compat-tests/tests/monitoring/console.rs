@@ -3,6 +3,7 @@
 //! are unhealthy. The screenshots stay in `target/console-pictures`.
 
 mod api;
+mod user;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,7 +19,7 @@ use oxkeeper_compat_tests::servers::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port,
 };
 use oxkeeper_compat_tests::support::paths::workspace;
-use oxkeeper_testkit::SetOnDrop;
+use oxkeeper_testkit::{SetOnDrop, wait_until};
 
 fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
@@ -128,7 +129,7 @@ fn the_console_works_in_a_browser() {
             load.call("load", &request::create("/lock", ""));
             load.call("load", &request::create_flags("/lock/<b>-lock-", 3));
             load.call("load", &request::read(op::DATA, "/load", true));
-            // The console lists a busy path only while its znode exists.
+            // The console names a busy path only while its znode exists.
             load.call("load", &request::create("/load/x", "data"));
             while !done.load(Ordering::Relaxed) {
                 load.call("load", &request::read(op::DATA, "/load/x", false));
@@ -147,6 +148,7 @@ fn console_shows_a_missing_member_and_quorum_loss() {
         "console",
         &Plan::new(&[Subject::Oxkeeper; 3], &[])
             .with_admin()
+            .line("oxkeeper.console.edit", "true")
             .line("oxkeeper.endSession.enabled", "true"),
     );
     ensemble.start_all();
@@ -159,9 +161,19 @@ fn console_shows_a_missing_member_and_quorum_loss() {
     client.call("a", &request::auth("digest", b"elsewhere:password"));
     client.call("a", &request::create_flags("/held", 1));
     ensemble.kill(others[0]);
+    // The first member misses this write, so it cannot win the election below.
+    client.call("a", &request::create("/edited", ""));
     check_in_browser("missing", &address);
     ensemble.kill(others[1]);
     check_in_browser("without", &address);
+
+    let elections = |ensemble: &Ensemble| {
+        let timeline = api::get((ensemble.address(leader).ip(), 8080).into(), "/api/history", None);
+        timeline.to_string().matches("is the leader").count()
+    };
+    let before = elections(&ensemble);
+    ensemble.start(others[0]);
+    wait_until("an event for the same leader's election", || elections(&ensemble) > before);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn connect_as_alice(address: SocketAddr) -> Client {
 }
 
 /// Returns the JSON of a response, which may be an error.
-fn get(admin: SocketAddr, target: &str, credentials: Option<&str>) -> Value {
+pub(super) fn get(admin: SocketAddr, target: &str, credentials: Option<&str>) -> Value {
     let header = credentials.map_or(String::new(), |it| format!("Authorization: digest {it}\r\n"));
     let request =
         format!("GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{header}\r\n");
@@ -90,6 +90,27 @@ fn children_are_marked_only_if_the_caller_may_read_their_stat() {
         marks(Some(ALICE)),
         json!([ephemeral, parent, ephemeral, parent, ephemeral, parent, plain])
     );
+}
+
+#[test]
+fn reads_of_absent_paths_count_for_their_parent_unless_the_caller_is_the_superuser() {
+    let (_server, admin, mut client) = start();
+    client.call_ok(&request::create("/app", ""));
+    for operation in [op::EXISTS, op::DATA, op::CHILDREN] {
+        client.call(&request::read(operation, &format!("/app/absent-{operation}"), false));
+    }
+    client.call(&request::read(op::DATA, "/app/line\nbreak", false));
+
+    let paths = |credentials| {
+        let rows = get(admin, "/api/overview", credentials)["busy_paths"].clone();
+        let rows = rows.as_array().expect("a list").iter();
+        rows.map(|row| row["path"].as_str().expect("a path").to_owned()).collect::<Vec<_>>()
+    };
+    let absent = |paths: Vec<String>| paths.iter().filter(|path| path.contains("absent")).count();
+    wait_until("all three reads", || absent(paths(Some("super:secret"))) == 3);
+    assert_eq!(paths(Some(ALICE))[0], "/app/*");
+    assert_eq!(absent(paths(Some(ALICE))), 0);
+    assert!(paths(Some("super:secret")).iter().all(|path| !path.contains('\n')));
 }
 
 #[test]

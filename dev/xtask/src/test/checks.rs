@@ -31,7 +31,8 @@ const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
     oxlint --deny-warnings compat-tests/clients/console
     cd crates/monitor/console
     prettier --config .prettierrc.json --check . ../../../compat-tests/clients/console/live.js \
-        ../../../compat-tests/clients/console/login_proxy.js
+        ../../../compat-tests/clients/console/login_proxy.js \
+        ../../../compat-tests/clients/console/user.js
     oxlint --deny-warnings
     tsc"#;
 
