@@ -334,20 +334,16 @@ fn an_ensemble_grows_by_one_pod_at_a_time() {
 
 #[test]
 fn a_tool_that_runs_as_pid_1_exits_on_sigterm() {
-    let directory = TemporaryDirectory::new();
-    let output = directory.path.join("output");
-    let file = fs::File::create(&output).expect("writable");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = silent.local_addr().expect("bound").to_string();
     let mut command = Command::new("unshare");
     command.args(["--pid", "--kill-child"]).arg(oxkeeper_binary());
-    command.args(["wait-voters", "--max", "1", &format!("127.0.0.1:{}", free_port())]);
-    let mut parent =
-        ChildGuard::spawn(command.stdout(file.try_clone().expect("a file")).stderr(file));
-    wait_until("the first output", || fs::metadata(&output).expect("a file").len() > 0);
+    let mut parent = ChildGuard::spawn(command.args(["wait-voters", "--max", "1", &address]));
 
-    let children = format!("/proc/{0}/task/{0}/children", parent.id());
-    let tool = fs::read_to_string(children).expect("a process");
-    run_ok(Command::new("kill").arg(tool.trim()));
-    assert_eq!(parent.wait().expect("a child").code(), Some(143));
+    // The tool has its handlers once it connects.
+    let _connection = silent.accept().expect("a connection");
+    run_ok(Command::new("pkill").args(["-TERM", "-P", &parent.id().to_string()]));
+    assert_eq!(parent.wait_for_exit().code(), Some(143));
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn start_is_refused_beside_a_running_server_and_follows_a_stopping_one() {
         wait_for_line(&sandbox, name, "to finish its shutdown");
     }
     terminate(&stopped);
-    assert!(stopped.wait().unwrap().success());
+    assert!(stopped.wait_for_exit().success());
     assert!(TcpStream::connect(("127.0.0.1", port)).is_err());
 
     flock(&notice, FlockOperation::Unlock).unwrap();

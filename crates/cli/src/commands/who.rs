@@ -89,9 +89,12 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
 
     let now_ms =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+    // Only its siblings show whether a sequential znode holds a lock or waits for it.
+    let may_be_sequential = path.ends_with(|last: char| last.is_ascii_digit());
+    let own_role = if may_be_sequential { "owner" } else { "holder" };
     let mut roles = LockRoles::default();
     let row = |(name, stat): &(&str, Option<Stat>)| Owner {
-        role: if name.is_empty() { "holder" } else { roles.next(lock_name(name), owner(stat)) }
+        role: if name.is_empty() { own_role } else { roles.next(lock_name(name), owner(stat)) }
             .to_owned(),
         path: if name.is_empty() { path.to_owned() } else { path::child(path, name) },
         sequence: lock_name(name).sequence,

@@ -206,9 +206,9 @@ pub fn render_markdown() -> String {
         let names = names.collect::<Vec<_>>().join(", ");
         let access = match rule.access {
             Access::Anybody | Access::Change => "Nothing",
-            Access::Listing => "Nothing; paths that it could not list are omitted",
+            Access::Listing => "Nothing; hidden paths are omitted",
             Access::Client | Access::Bridge => "Client access",
-            Access::Console => "Client access; [ACLs apply](#diagnostic-permissions)",
+            Access::Console => "Client access; [ACLs apply](admin-api.md#diagnostic-permissions)",
             Access::ConsoleEdit => "Client access, credentials, `oxkeeper.console.edit=true`",
             Access::AllData => "[A right to all data](#snapshot-and-restore)",
             Access::Operator => "Client access, all permissions on `/`",
@@ -218,9 +218,9 @@ pub fn render_markdown() -> String {
         };
         let remote = match rule.remote {
             Remote::Nothing => "Nothing".to_owned(),
-            Remote::Named => "To be the superuser, or named in the ACL of `/`".to_owned(),
+            Remote::Named => "Superuser, or named".to_owned(),
             Remote::Superuser(grant) => {
-                format!("To be the superuser, or an explicit `{}=true`", grant.option())
+                format!("Superuser, or explicit `{}=true`", grant.option())
             }
         };
         table += &format!("| {names} | {access} | {remote} |\n");
