@@ -254,8 +254,10 @@ mod tests {
                 break Transport::from(stream);
             }
         };
-        let mut ends =
-            [(client, context.dial(&["localhost"])), (server, context.accept(PortMode::Tls, &[]))];
+        let mut ends = [
+            (client, context.dial(&["localhost"])),
+            (server, context.accept(PortMode::Tls, &["localhost"])),
+        ];
         while ends.iter().any(|(_, session)| session.phase() != Phase::Open) {
             for (transport, session) in &mut ends {
                 let (mut plain, mut out) = (Vec::new(), WriteBuffer::default());
