@@ -1751,6 +1751,36 @@ fn a_restored_server_requests_a_snapshot_from_an_unrestored_leader() {
 }
 
 #[test]
+fn a_restored_server_keeps_its_tree_only_if_the_leader_says_that_it_is_restored_too() {
+    let last = z(1, 3);
+    let oxkeeper = |was_member| {
+        let info = LeaderInfo {
+            was_member,
+            is_established: was_member,
+            answer: HistoryMatch::Unknown,
+            keeper_features: Default::default(),
+        };
+        leader_info_with(2, info)
+    };
+
+    for (info, wants_snapshot) in
+        [(oxkeeper(true), true), (leader_info(2), true), (oxkeeper(false), false)]
+    {
+        // A restored leader votes with epoch 0. So did any other in its first election.
+        let mut server = Server::member(1, &three(), restored(last), 500);
+        server.notification(2, PeerState::Looking, 3, last, 0);
+        server.notification(3, PeerState::Looking, 3, last, 0);
+        assert_eq!(server.peer.role(), Role::Following);
+        server.link_up();
+        server.leader_sends(info);
+        server.done();
+
+        let outputs = server.leader_sends_plain(PacketKind::DIFF, last);
+        assert_eq!(outputs == ["close", "dial 3"], wants_snapshot, "{outputs:?}");
+    }
+}
+
+#[test]
 fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
     let mut server = newcomer((z(2, 3), 2));
     server.accept_epoch(5);

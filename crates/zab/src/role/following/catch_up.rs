@@ -31,9 +31,13 @@ impl Following {
         self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
 
         // A restored tree need not be the one that the ensemble had at that zxid: the restore may
-        // have expired sessions, or used the backup of another ensemble.
-        let is_unverified =
-            shared.is_restored() && shared.voter_summary.leader_epoch > RESTORED_EPOCH;
+        // have expired sessions, or used the backup of another ensemble. The leader's vote alone
+        // does not show that it was restored too: a vote of its first election has the same epoch,
+        // and may arrive late.
+        let is_upstream_restored = self.is_upstream_oxkeeper
+            && !self.was_upstream_member
+            && shared.voter_summary.leader_epoch <= RESTORED_EPOCH;
+        let is_unverified = shared.is_restored() && !is_upstream_restored;
         if (shared.has_diverged || is_unverified) && self.is_continued {
             // The tree here is wrong, and a DIFF or TRUNC would preserve it. The learner could not
             // ask for a snapshot at once: a promise counts only if ACKEPOCH names the true end of
