@@ -286,7 +286,7 @@ impl Backup {
         let target = self.target.display();
         let note = match self.copies.readers.restrict(&self.target) {
             Ok(false) => return Ok(()),
-            Ok(true) => format!("Restricted the permissions of {target} to match the source"),
+            Ok(true) => format!("Closed {target} to users who cannot read the source's files"),
             Err(error) => format!(
                 "{target} is open to users who cannot read the source, and was not restricted: \
                  {error}. Run chmod go= on it as its owner"

@@ -685,14 +685,17 @@ pub fn write(
         let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);
         disk.create_directories(&directory).map_err(create_error)?;
         if locks.is_empty() || to.snapshots() != to.logs() {
-            let Some(lock) = disk.lock(&directory.join(names::LOCK)).map_err(create_error)? else {
+            let path = directory.join(names::LOCK);
+            let is_new = !path.exists();
+            let Some(lock) = disk.lock(&path).map_err(create_error)? else {
                 return Err(Failure::unexpected(format!(
                     "{} is in use by a running server: stop it first (oxkeeper.lock is locked)",
                     directory.display()
                 )));
             };
             restored.notes.extend(lock.warning.clone());
-            locks.push(lock);
+            // The file is removed first, while it is still locked.
+            locks.push((is_new.then(|| TemporaryLockFile(path)), lock));
         }
 
         let entries = disk.list(&directory).map_err(create_error)?;
@@ -726,6 +729,16 @@ pub fn write(
     let snapshot = replaced?;
     restored.notes.extend(owner_warning(&snapshot, &to.data));
     Ok(snapshot)
+}
+
+/// A lock file that a restore has created. It must not stay: `backup` would take a ZooKeeper's
+/// directory with that file for a backup, and move the server's data aside.
+struct TemporaryLockFile(PathBuf);
+
+impl Drop for TemporaryLockFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
 }
 
 /// Refuses a target directory with files that `allowed` does not permit.

@@ -201,7 +201,10 @@ fn write_restored(
         eprintln!("{note}");
     }
     if expires_sessions && session_count > 0 {
-        say!("Expired {session_count} sessions, and removed their ephemeral znodes");
+        say!(
+            "Expired {session_count} sessions, and removed their ephemeral znodes; the digest is now {:#x}",
+            restored.tree.digest()
+        );
     }
     say!("Restored and verified: {}", written.display());
     Ok(())

@@ -105,6 +105,11 @@ fn backup_refuses_a_servers_directory_and_adopts_a_copied_backup() {
     backup("logs", 1, "is a server's directory");
     for directory in ["data", "logs"] {
         remove_own_files(&sandbox, directory);
+        sandbox.expect(
+            &format!("restore --from source --to {directory}"),
+            1,
+            "already contains data",
+        );
         backup(directory, 1, "may be a server's directory");
         backup(&format!("{directory}/version-2"), 1, "may be a server's directory");
     }
