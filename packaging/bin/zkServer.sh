@@ -239,7 +239,8 @@ fail_to_stop() {
 case $1 in
   start)
     echo -n "Starting zookeeper ... "
-    if is_running "$ZOOPIDFILE"; then
+    # A new server waits for one that is shutting down.
+    if is_running "$ZOOPIDFILE" && [ "$isStopping" != true ]; then
       echo "already running as process $(cat "$ZOOPIDFILE")."
       exit 1
     fi
@@ -289,12 +290,14 @@ case $1 in
       exit 0
     fi
     pid="$(cat "$ZOOPIDFILE")" || fail_to_stop "cannot read $ZOOPIDFILE"
-    # If the signal is refused, the id belongs to another user's server, or the file is stale.
-    if ! kill "$pid" && grep -q -s -a -F "$ZOOMAIN" "/proc/$pid/cmdline"; then
+    # A stale file may name any process. An exiting one has no command line, so it is read first.
+    is_server=false
+    grep -q -s -a -F -e "$ZOOMAIN" -e org.apache.zookeeper.server. -e oxkeeper "/proc/$pid/cmdline" && is_server=true
+    if ! kill "$pid" && $is_server; then
       fail_to_stop "process $pid belongs to another user"
     fi
     deadline=$((SECONDS + STOP_TIMEOUT))
-    while is_alive "$pid"; do
+    while $is_server && is_alive "$pid"; do
       [ "$SECONDS" -lt "$deadline" ] || fail_to_stop "process $pid has not exited after $STOP_TIMEOUT s; see its log"
       sleep 0.1
     done

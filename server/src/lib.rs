@@ -35,6 +35,7 @@ mod system;
 pub mod tls;
 
 pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
+pub use lifecycle::stop_notice::is_shutting_down;
 pub use oxkeeper_config::Failure;
 
 use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};

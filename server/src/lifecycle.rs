@@ -8,7 +8,7 @@ mod operator_ports;
 pub(crate) mod reload;
 mod server;
 mod signals;
-mod stop_notice;
+pub(crate) mod stop_notice;
 mod thread_dump;
 mod threads;
 mod trimming;

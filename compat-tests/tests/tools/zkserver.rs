@@ -600,6 +600,7 @@ fn stop_waits_for_the_exit_and_counts_a_zombie_as_exited() {
     let slow = "trap 'sleep 2; : >\"$0\"; exit' TERM; echo $$ >\"$1\"; while :; do sleep 0.1; done";
     let mut command = Command::new("bash");
     command.args(["-c", slow]).arg(&finished).arg(installation.process_id_file());
+    command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
     let _process = ChildGuard::spawn(&mut command);
     wait_until("the PID file", || {
         fs::read_to_string(installation.process_id_file()).is_ok_and(|id| id.ends_with('\n'))
@@ -608,6 +609,22 @@ fn stop_waits_for_the_exit_and_counts_a_zombie_as_exited() {
     let outcome = installation.script("zkServer.sh", &["stop"], &[("POSIXLY_CORRECT", "1")]);
     assert!(outcome.code == Some(0) && outcome.output.contains("STOPPED"), "{outcome:?}");
     assert!(finished.exists() && !installation.process_id_file().exists());
+}
+
+#[test]
+fn stop_does_not_wait_for_the_process_of_a_stale_pid_file() {
+    let directory = TemporaryDirectory::new();
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
+
+    let mut command = Command::new("bash");
+    command.args(["-c", "trap '' TERM; echo $$ >\"$PID_FILE\"; exec sleep 600"]);
+    let _process = ChildGuard::spawn(command.env("PID_FILE", installation.process_id_file()));
+    wait_until("the PID file", || {
+        fs::read_to_string(installation.process_id_file()).is_ok_and(|id| id.ends_with('\n'))
+    });
+
+    let outcome = installation.script("zkServer.sh", &["stop"], &[]);
+    assert!(outcome.code == Some(0) && !installation.process_id_file().exists(), "{outcome:?}");
 }
 
 #[test]

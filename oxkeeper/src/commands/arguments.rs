@@ -552,8 +552,8 @@ pub(super) fn locate(command: Command) -> Command {
     with_config(command).after_help(
         "Parses the file as the server does, and changes nothing. The output is for `eval` in \
              a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and isSSL, and \
-             for zkServer.sh also formerPidDir and clientPortReport. Unset values are empty. The \
-             exit code is 2 if the file cannot be read or has no dataDir.",
+             for zkServer.sh also formerPidDir, isStopping and clientPortReport. Unset values are \
+             empty. The exit code is 2 if the file cannot be read or has no dataDir.",
     )
 }
 

@@ -102,11 +102,15 @@ pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     let part =
         |of: fn(&StatusTarget) -> String| target.as_ref().map(of).unwrap_or_default().into_bytes();
 
+    let data_dir = partial_config.and_then(|config| config.data_dir.as_deref());
+    let is_stopping = data_dir.is_some_and(oxkeeper_server::is_shutting_down);
+
     let mut text = Vec::new();
     for (name, value) in [
         ("dataDir", directory(|config| config.data_dir.as_deref())),
         ("dataLogDir", directory(|config| config.data_log_dir.as_deref())),
         ("formerPidDir", legacy_pid_directory(&bounded::read(file).unwrap_or_default())),
+        ("isStopping", is_stopping.to_string().into_bytes()),
         ("clientPortAddress", part(|target| target.host.clone())),
         ("clientPort", part(|target| target.port.to_string())),
         ("isSSL", part(|target| target.is_secure.to_string())),

@@ -79,6 +79,11 @@ pub(super) fn wait_for_predecessor(
     }
 }
 
+/// Returns whether the server on this `dataDir` is shutting down.
+pub fn is_shutting_down(data_dir: &Path) -> bool {
+    is_locked(&data_dir.join(names::VERSION_DIRECTORY))
+}
+
 fn directories(config: &ServerConfig) -> [PathBuf; 2] {
     [config.snap_dir(), config.log_dir()]
 }
