@@ -15,6 +15,34 @@ const ZONES: &str = "/usr/share/zoneinfo";
 const MACHINE_ZONE: &str = "/etc/localtime";
 /// The names of UTC, which need no file. Each may follow `Etc/`.
 const UTC_NAMES: [&str; 6] = ["UTC", "UCT", "GMT", "Greenwich", "Universal", "Zulu"];
+/// Java's three-letter ids for which there is no compiled zone, with their regions.
+const SHORT_IDS: [(&str, &str); 25] = [
+    ("ACT", "Australia/Darwin"),
+    ("AET", "Australia/Sydney"),
+    ("AGT", "America/Argentina/Buenos_Aires"),
+    ("ART", "Africa/Cairo"),
+    ("AST", "America/Anchorage"),
+    ("BET", "America/Sao_Paulo"),
+    ("BST", "Asia/Dhaka"),
+    ("CAT", "Africa/Harare"),
+    ("CNT", "America/St_Johns"),
+    ("CST", "America/Chicago"),
+    ("CTT", "Asia/Shanghai"),
+    ("EAT", "Africa/Addis_Ababa"),
+    ("ECT", "Europe/Paris"),
+    ("IET", "America/Indiana/Indianapolis"),
+    ("IST", "Asia/Kolkata"),
+    ("JST", "Asia/Tokyo"),
+    ("MIT", "Pacific/Apia"),
+    ("NET", "Asia/Yerevan"),
+    ("NST", "Pacific/Auckland"),
+    ("PLT", "Asia/Karachi"),
+    ("PNT", "America/Phoenix"),
+    ("PRT", "America/Puerto_Rico"),
+    ("PST", "America/Los_Angeles"),
+    ("SST", "Pacific/Guadalcanal"),
+    ("VST", "Asia/Ho_Chi_Minh"),
+];
 
 /// A time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +94,9 @@ impl Zone {
     /// offsets are east of Greenwich, unlike in `TZ`.
     fn from_java_name(name: &str) -> Option<Self> {
         let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else {
-            return Self::named(name);
+            // Java knows no POSIX rules. In one, `UTC+8` would be west of Greenwich.
+            let short_id = SHORT_IDS.iter().find(|(id, _)| *id == name);
+            return Self::without_rule(short_id.map_or(name, |(_, region)| region));
         };
         let (sign, digits) = match offset.split_at_checked(1)? {
             ("+", digits) => (1, digits),
@@ -100,10 +130,14 @@ impl Zone {
 
     /// Returns the zone that a value of `TZ` stands for: a name, an absolute path or a POSIX rule.
     pub fn named(name: &str) -> Option<Self> {
+        Self::without_rule(name).or_else(|| Self::from_rule(name))
+    }
+
+    /// Returns the zone of a name or an absolute path.
+    fn without_rule(name: &str) -> Option<Self> {
         // `join` replaces the directory if `name` is an absolute path.
         let file = bounded::read(Path::new(ZONES).join(name)).ok();
-        let zone = file.and_then(|file| Self::from_file(&file));
-        zone.or_else(|| Self::without_file(name))
+        file.and_then(|file| Self::from_file(&file)).or_else(|| Self::without_file(name))
     }
 
     /// Returns the zone of a name for which there is no compiled zone.
@@ -111,7 +145,7 @@ impl Zone {
         // A machine without a zone uses UTC.
         let is_unset = name.is_empty() || name == MACHINE_ZONE;
         let is_utc = UTC_NAMES.contains(&name.strip_prefix("Etc/").unwrap_or(name));
-        if is_unset || is_utc { Some(Self::utc()) } else { Self::from_rule(name) }
+        (is_unset || is_utc).then(Self::utc)
     }
 
     /// Parses a POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`. If the rule has daylight saving
@@ -289,9 +323,10 @@ mod tests {
                 (offset_seconds, name.to_owned())
             );
         }
-        for wrong in ["GMT+24", "GMT+1:60", "GMT5", "No/Where"] {
+        for wrong in ["GMT+24", "GMT+1:60", "GMT5", "No/Where", "UTC+8"] {
             assert_eq!(Zone::from_java_name(wrong), None, "{wrong}");
         }
+        assert_eq!(Zone::from_java_name("CTT"), Zone::named("Asia/Shanghai"));
     }
 
     /// Builds a compiled zone of version 2 with two kinds and one change.
