@@ -8,8 +8,8 @@ use crate::tls::{HostnameMismatch, Phase, SessionError};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use oxkeeper_zab::{HostPort, Member};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{self, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::thread;
 use std::time::Instant;
 
@@ -40,7 +40,7 @@ pub fn find_mismatches(config: &ServerConfig, tls: &LinkTls) -> Vec<String> {
         .iter()
         .map(|it| format!("{}: {HOSTNAME_REMEDY}", hostname_mismatch_text(it)))
         .collect();
-    if messages.is_empty() && is_verified_by_default(config) && has_unnamed_peer(config) {
+    if messages.is_empty() && is_verified_by_default(config) && has_unnamed_peer(config, tls) {
         messages.push(
             "a peer of the running server has a certificate that names no member (see \
              certificate-host in `oxkeeper status`): reissue it, or set \
@@ -54,26 +54,49 @@ pub fn find_mismatches(config: &ServerConfig, tls: &LinkTls) -> Vec<String> {
 
 /// Asks the running server about its incoming connections. No probe shows the certificate of an
 /// unlisted observer, or that of a `client.keyStore`, but Oxkeeper 0.8.0 reports them.
-fn has_unnamed_peer(config: &ServerConfig) -> bool {
-    let mut address = config.client_address();
-    if address.ip().is_unspecified() {
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
+fn has_unnamed_peer(config: &ServerConfig, tls: &LinkTls) -> bool {
+    const HTTP_REQUEST: &[u8] =
+        b"GET /api/health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
-    let mut health = String::new();
-    let _ = TcpStream::connect_timeout(&address, TLS_PROBE_TIMEOUT).and_then(|mut socket| {
-        socket.set_read_timeout(Some(TLS_PROBE_TIMEOUT))?;
-        socket.write_all(b"hlth")?;
-        socket.read_to_string(&mut health)
-    });
-    health.contains("a certificate that names no member")
+    let mut health = Vec::new();
+    let _ = ask_in_plaintext(config.client_address(), b"hlth", &mut health);
+
+    // The client port may accept only TLS, with a CA that is not the quorum's. The AdminServer uses
+    // the quorum's stores.
+    if let (Some(admin), Some(ensemble)) = (&config.operator.admin, &config.ensemble) {
+        let (active, _proposed) = ensemble.dialable_configs();
+        let own = active.members.get(&ensemble.my_id).and_then(|member| member.addresses.first());
+        if let (true, Some(own)) = (admin.force_https, own) {
+            let to = HostPort { port: admin.port, ..own.election() };
+            handshake(&to, tls, HTTP_REQUEST, &mut health);
+        } else {
+            let ip = admin.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+            let _ = ask_in_plaintext((ip, admin.port).into(), HTTP_REQUEST, &mut health);
+        }
+    }
+    String::from_utf8_lossy(&health).contains("a certificate that names no member")
+}
+
+/// Sends a request to a port of this machine, and appends the response.
+fn ask_in_plaintext(
+    mut to: SocketAddr,
+    request: &[u8],
+    response: &mut Vec<u8>,
+) -> io::Result<usize> {
+    if to.ip().is_unspecified() {
+        to.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let mut socket = TcpStream::connect_timeout(&to, TLS_PROBE_TIMEOUT)?;
+    socket.set_read_timeout(Some(TLS_PROBE_TIMEOUT))?;
+    socket.write_all(request)?;
+    socket.read_to_end(response)
 }
 
 /// Returns `None` if one of the member's addresses is accepted, because one is enough to connect.
 fn mismatch(member: &Member, tls: &LinkTls) -> Option<HostnameMismatch> {
     let mut found = None;
     for address in &member.addresses {
-        match handshake(&address.election(), tls) {
+        match handshake(&address.election(), tls, b"", &mut Vec::new()) {
             Some(Names::Accepted) => return None,
             Some(Names::Rejected(mismatch)) => found = Some(mismatch),
             None => {}
@@ -82,20 +105,32 @@ fn mismatch(member: &Member, tls: &LinkTls) -> Option<HostnameMismatch> {
     found
 }
 
-/// Returns `None` if the port is unreachable, or the handshake fails for another reason.
-fn handshake(to: &HostPort, tls: &LinkTls) -> Option<Names> {
+/// Returns `None` if the port is unreachable, or the handshake fails for another reason. A
+/// `request` that is not empty is sent after the handshake, and its response is appended.
+fn handshake(
+    to: &HostPort,
+    tls: &LinkTls,
+    request: &[u8],
+    response: &mut Vec<u8>,
+) -> Option<Names> {
     let mut socket = open_socket(to).ok()?;
     let mut session = tls.dial(&to.host, socket.peer_addr().ok()?.ip());
     let deadline = Instant::now() + TLS_PROBE_TIMEOUT;
 
     let mut received = [0; 4096];
     let mut count = 0;
+    let mut is_sent = false;
     loop {
         let mut unsent = Vec::new();
-        let outcome = session.receive(&mut received[..count], &mut Vec::new(), &mut unsent);
+        let outcome = session.receive(&mut received[..count], response, &mut unsent);
+        if matches!(outcome, Ok(Phase::Open)) && !request.is_empty() && !is_sent {
+            session.send(request, &mut unsent).ok()?;
+            is_sent = true;
+        }
         // A failed write shows in the next read.
         let _ = socket.write_all(&unsent);
         match outcome {
+            Ok(Phase::Open) if is_sent => {}
             Ok(Phase::Open | Phase::Ended) => return Some(Names::Accepted),
             Ok(_) => {}
             Err(SessionError::OtherHost { subject, .. }) => {
