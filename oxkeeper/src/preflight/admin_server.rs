@@ -8,9 +8,10 @@ use oxkeeper_config::{Exposure, ServerConfig, ZooKeeperVersion};
 const OPENED: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the AdminServer by \
                       default, but Oxkeeper opens it for monitoring commands. To use the console, \
                       /metrics or the HTTP probes, set admin.enableServer=true instead";
-const BACKUPS: &str = "the AdminServer refuses snapshot and restore from other machines, and if \
-                       ACLs protect any znode from the caller. Let backup jobs authenticate as the \
-                       superuser, or name them in the ACL of / and set admin.snapshot.enabled=true \
+const BACKUPS: &str = "the AdminServer refuses snapshot and restore unless the caller connects to \
+                       localhost and no ACL protects a znode from it. Let backup jobs authenticate \
+                       as the superuser. Or name them in the ACL of /, remove ADMIN from \
+                       world:anyone there, and set admin.snapshot.enabled=true \
                        (docs/reference/access-control.md)";
 const CONSOLE: &str = "the console, its API and top show znodes and clients only on localhost and \
                        to the superuser. If other machines or a proxy need them, set \
@@ -41,16 +42,19 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
 
     let was_open = reports.replaced_oxkeeper.is_some_and(|release| release < FIRST_RESTRICTED);
     let is_reachable = admin.address.is_none_or(|address| !address.is_loopback());
-    let had_snapshots = was_open || zookeeper >= Some(Release(3, 9, 0));
+    // An explicit option helps only a caller whom the ACL of / names, so it does not end the warning.
+    let had_snapshots = (was_open || zookeeper >= Some(Release(3, 9, 0)))
+        && (admin.snapshot.is_enabled() || admin.restore.is_enabled());
 
     // These options make sense only for callers whom the defaults refuse.
     let has_superuser =
         config.access.super_digest.is_some() || config.security.x509_super_user.is_some();
-    let expects_named_backups = admin.snapshot_requires_auth && !has_superuser;
+    let expects_named_backups =
+        admin.snapshot == Exposure::Implicit && admin.snapshot_requires_auth && !has_superuser;
     let expects_proxy = !admin.host_names.is_empty();
 
     [
-        (BACKUPS, admin.snapshot == Exposure::Implicit && (had_snapshots || expects_named_backups)),
+        (BACKUPS, had_snapshots || expects_named_backups),
         (
             CONSOLE,
             admin.console == Exposure::Implicit && (expects_proxy || was_open && is_reachable),
@@ -86,7 +90,8 @@ mod tests {
             ("", "3.9.6-oxkeeper-0.9.0", &[]),
             ("", old, &[BACKUPS, CONSOLE, OPERATIONS, HIDDEN_PATHS]),
             ("admin.serverAddress=127.0.0.1", old, &[BACKUPS, HIDDEN_PATHS]),
-            (granted, old, &[HIDDEN_PATHS]),
+            (granted, old, &[BACKUPS, HIDDEN_PATHS]),
+            ("admin.snapshot.enabled=false\nadmin.restore.enabled=false", "3.9.7", &[]),
             ("oxkeeper.admin.hostNames=zk1.example.com", "", &[CONSOLE]),
             ("oxkeeper.admin.snapshot.requireAuth=true", "", &[BACKUPS]),
         ] {

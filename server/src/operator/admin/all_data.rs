@@ -63,7 +63,7 @@ impl Admission {
         let mut this = Self { command, grant, effect, caller: request.peer.ip(), client_ids: None };
 
         if !opens_to(config, grant, request, ids) {
-            return Err(this.refuse(attached, "the request is not from this machine to localhost"));
+            return Err(this.refuse(attached, "the caller did not connect to localhost"));
         }
 
         let is_named =
@@ -114,12 +114,14 @@ impl Admission {
     }
 
     fn refuse(&self, attached: &AttachedServer, reason: &'static str) -> Refusal {
-        let remedy = format!(
-            "authenticate as the superuser (DigestAuthenticationProvider.superDigest in zoo.cfg). \
-             Or name the caller in the ACL of /, remove ADMIN from world:anyone there, and set \
-             {}=true",
-            self.grant.option()
-        );
+        let mut remedy = "authenticate as the superuser (DigestAuthenticationProvider.superDigest \
+                          in zoo.cfg). Or name the caller in the ACL of /, and remove ADMIN from \
+                          world:anyone there"
+            .to_owned();
+        let admin = attached.services.config.operator.admin.as_ref();
+        if !admin.is_some_and(|admin| is_granted(admin, self.grant)) {
+            remedy = format!("{remedy}, and set {}=true", self.grant.option());
+        }
         let refusal = Refusal::new(403, format!("Not authorized: {reason}; {remedy}"));
 
         let services = &attached.services;
