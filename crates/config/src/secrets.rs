@@ -35,10 +35,12 @@ fn mask_urls(text: &str) -> Cow<'_, str> {
         masked.push_str("://");
 
         // A password may contain an unescaped `/`, `@` or space, so it extends to the last `@`.
-        if let Some(at) = url.rfind('@')
-            && let Some((user, _)) = url[..at].split_once(':')
-        {
-            masked.extend([&mask_parameters(user), ":", MASK]);
+        if let Some(at) = url.rfind('@') {
+            // A user without a password is often a token.
+            if let Some((user, _)) = url[..at].split_once(':') {
+                masked.extend([&mask_parameters(user), ":"]);
+            }
+            masked.push_str(MASK);
             url = &url[at..];
         }
         masked.extend([&mask_parameters(url), after]);
@@ -52,7 +54,9 @@ fn mask_parameters(url: &str) -> String {
     let mut masked = String::new();
     for parameter in url.split_inclusive(SEPARATORS) {
         match parameter.split_once('=') {
-            Some((name, value)) if has_secret_keyword(name) => {
+            Some((name, value))
+                if has_secret_keyword(name) || name.to_ascii_lowercase().ends_with("key") =>
+            {
                 let separator = &value[value.trim_end_matches(SEPARATORS).len()..];
                 masked.extend([name, "=", MASK, separator]);
             }
@@ -262,7 +266,7 @@ mod tests {
             ("a://u:S@one,b://v:S@two", "a://u:***@one,b://v:***@two"),
             ("jdbc:x://db:1/a?user=u&Password=S&b=1", "jdbc:x://db:1/a?user=u&Password=***&b=1"),
             ("jdbc:x://db;pwd=S", "jdbc:x://db;pwd=***"),
-            ("https://ops@host:8080/a?b=c", "https://ops@host:8080/a?b=c"),
+            ("https://S@host:8080/a?b=c&apiKey=S", "https://***@host:8080/a?b=c&apiKey=***"),
             ("zk/host:1@REALM", "zk/host:1@REALM"),
         ] {
             assert_eq!(mask_value("java.naming.provider.url", value), expected);
