@@ -19,6 +19,10 @@ pub struct OperatorConfig {
     pub audit: bool,
     /// auditlog.file in log.dir; `None`: audit lines go to the server log.
     pub audit_file: Option<PathBuf>,
+    /// oxkeeper.auditlog.maxfilesize.
+    pub audit_file_bytes: u64,
+    /// oxkeeper.auditlog.maxbackupindex.
+    pub audit_file_backups: u32,
     /// log.file in log.dir.
     pub log_file: PathBuf,
     /// log.maxfilesize.

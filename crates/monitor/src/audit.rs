@@ -22,10 +22,6 @@ use oxkeeper_replica::execution::audit::AuditLine;
 use crate::logging::{self, RollingFile};
 use oxkeeper_config::OperatorConfig;
 
-/// The limits in ZooKeeper's logback.xml.
-const MAX_FILE_BYTES: u64 = 10 << 20;
-const MAX_BACKUPS: u32 = 10;
-
 /// Writes audit lines to their own file, or else to the server's log.
 pub struct AuditLog {
     file: Option<Mutex<RollingFile>>,
@@ -46,8 +42,10 @@ impl AuditLog {
 
         // The entries have paths, users and password hashes.
         let mode = oxkeeper_kernel::create::FILE_MODE;
-        let open =
-            |path| RollingFile::open(path, MAX_FILE_BYTES, MAX_BACKUPS, mode).map(Mutex::new);
+        let open = |path| {
+            RollingFile::open(path, config.audit_file_bytes, config.audit_file_backups, mode)
+                .map(Mutex::new)
+        };
         let file = config.audit_file.as_deref().map(open).transpose()?;
 
         let environment = crate::four_letter::environment::gather("");

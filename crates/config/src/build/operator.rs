@@ -24,6 +24,7 @@ impl Loader {
         config.metrics_tls = self.metrics_tls();
         config.log_file = log_dir.join(self.get(rows::LOG_FILE));
         config.log_file_bytes = self.file_size(rows::LOG_MAX_FILE_SIZE);
+        config.audit_file_bytes = self.file_size(rows::AUDIT_LOG_MAX_FILE_SIZE);
     }
 
     fn apply_admin_options(&mut self, config: &mut AdminConfig) {

@@ -65,11 +65,22 @@ options! {
         status: Supported(Set(|c, v| c.operator.audit = v.bool())),
     }
 
-    /// The file of the audit log, in `log.dir`. Ten rotated files of 10 MB are retained. If unset,
-    /// audit lines go to the server's log.
+    /// The file of the audit log, in `log.dir`. If unset, audit lines go to the server's log.
     "auditlog.file" as AUDIT_LOG_FILE: Option<PathBuf> => {
         scope: FileOrProperty, kind: Path,
         status: Supported(ByKey),
+    }
+
+    /// The size at which `auditlog.file` is rotated. (Oxkeeper only.)
+    "oxkeeper.auditlog.maxfilesize" as AUDIT_LOG_MAX_FILE_SIZE: String => {
+        scope: FileOrProperty, kind: Text, default: "10MB", unit: "bytes, or with KB, MB, GB",
+        status: Supported(ByKey),
+    }
+
+    /// How many rotated files of `auditlog.file` are retained. (Oxkeeper only.)
+    "oxkeeper.auditlog.maxbackupindex" => {
+        scope: FileOrProperty, kind: int(0, 1000), default: "10", unit: "files",
+        status: Supported(Set(|c, v| c.operator.audit_file_backups = v.u32())),
     }
 
     /// When a connection between a learner and the leader closes, its last packets are logged.

@@ -784,6 +784,10 @@ fn admin_and_metrics_options_are_parsed() {
             && !operator.audit
     );
     assert_eq!((operator.metrics, operator.log_file_bytes), (MetricsProvider::Default, 256 << 20));
+    assert_eq!((operator.audit_file_bytes, operator.audit_file_backups), (10 << 20, 10));
+    let audit = load("oxkeeper.auditlog.maxfilesize=1GB\noxkeeper.auditlog.maxbackupindex=3", "");
+    let operator = audit.unwrap().config.operator;
+    assert_eq!((operator.audit_file_bytes, operator.audit_file_backups), (1 << 30, 3));
     assert_eq!(load("admin.enableServer=false", "").unwrap().config.operator.admin, None);
     let lines = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\
                  PrometheusMetricsProvider\nmetricsProvider.exportJvmInfo=false\nadmin.\
