@@ -289,13 +289,18 @@ fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
         |number: Option<u64>| number.map_or("-".to_owned(), |number| abbreviate(number as f64));
 
     let [_, average_latency, maximum_latency] = &sample.latency;
+    let recent_latency = match server.rates.as_ref().and_then(|rates| rates.latency_ms) {
+        Some(ms) => latency(&ms.to_string()),
+        // Parentheses mark the average since the start, which is all that `srvr` has.
+        None => format!("({})", latency(average_latency)),
+    };
 
     vec![
         server.name.clone(),
         sample.role.clone(),
         rate(|rates| rates.received_rate),
         rate(|rates| rates.sent_rate),
-        latency(average_latency),
+        recent_latency,
         latency(maximum_latency),
         abbreviate(sample.outstanding as f64),
         abbreviate(sample.connections as f64),
@@ -328,6 +333,7 @@ mod tests {
         let rates = Rates {
             received_rate: 12_345.0,
             sent_rate: 0.5,
+            latency_ms: Some(480.0),
             clients: [("127.0.0.1:5000".to_owned(), 7.0)].into(),
         };
         let mut servers = ["a:2181", "b:2181"].map(|name| Server::new(name.to_owned(), admin()));
@@ -417,7 +423,7 @@ mod tests {
             |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
         assert_eq!(
             commands(&lines[3]),
-            "a:2181 leader 12.3k 0.5 0.5 12 1 2 9 5 99 7 1/2 0.0 ms 0x100000003 3.9.5 ox"
+            "a:2181 leader 12.3k 0.5 480 12 1 2 9 5 99 7 1/2 0.0 ms 0x100000003 3.9.5 ox"
         );
         assert_eq!(commands(&lines[4]), "b:2181 no answer Connection refused");
         assert!(

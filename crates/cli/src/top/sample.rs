@@ -32,6 +32,8 @@ pub(super) struct Sample {
     pub zxid: String,
     /// Minimum, average and maximum latency as the server prints them, ms.
     pub latency: [String; 3],
+    /// The totals of reads and of writes since the start, from `mntr`.
+    pub latency_totals: [LatencyTotal; 2],
     /// Packets received since the start.
     pub received: u64,
     /// Packets sent since the start.
@@ -61,6 +63,14 @@ pub(super) struct Sample {
     pub disallowed_commands: Vec<&'static str>,
     /// Why the AdminServer has denied the first of those commands.
     pub admin_denial: Option<String>,
+}
+
+/// The requests of one kind that a server has answered.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LatencyTotal {
+    /// `None` if the server does not report it.
+    count: Option<u64>,
+    sum_ms: u64,
 }
 
 /// A client connection.
@@ -122,6 +132,8 @@ pub(super) struct Rates {
     pub received_rate: f64,
     /// Packets sent per second.
     pub sent_rate: f64,
+    /// Average latency, ms; 0 without requests, and `None` if the server does not report it.
+    pub latency_ms: Option<f64>,
     /// Packets per second from each client, by address.
     pub clients: HashMap<String, f64>,
 }
@@ -199,6 +211,7 @@ impl Sample {
         let mut voters = None;
         let mut connected = None;
         let mut synced = None;
+        let [reads, writes] = &mut self.latency_totals;
         for line in text.lines() {
             let Some((key, value)) = line.split_once('\t') else { continue };
             match key {
@@ -208,6 +221,13 @@ impl Sample {
                 "zk_quorum_size" => voters = Some(number(value)),
                 "zk_learners" | "zk_followers" => connected = Some(number(value)),
                 "zk_synced_followers" => synced = Some(number(value)),
+                // The second spellings are those of the Prometheus provider.
+                "zk_cnt_readlatency" | "zk_readlatency_count" => reads.count = Some(number(value)),
+                "zk_sum_readlatency" | "zk_readlatency_sum" => reads.sum_ms = number(value),
+                "zk_cnt_updatelatency" | "zk_updatelatency_count" => {
+                    writes.count = Some(number(value))
+                }
+                "zk_sum_updatelatency" | "zk_updatelatency_sum" => writes.sum_ms = number(value),
                 _ => {}
             }
         }
@@ -346,8 +366,21 @@ pub(super) fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
     (seconds > 0.0).then(|| Rates {
         received_rate: rate(before.received, after.received),
         sent_rate: rate(before.sent, after.sent),
+        latency_ms: latency_between(before, after),
         clients: clients.collect(),
     })
+}
+
+/// Returns the average latency of the requests that were answered between two samples.
+fn latency_between(before: &Sample, after: &Sample) -> Option<f64> {
+    let mut count = 0;
+    let mut sum_ms = 0;
+    for (before, after) in before.latency_totals.iter().zip(&after.latency_totals) {
+        // The totals decrease at a reset or a restart.
+        count += after.count?.checked_sub(before.count?)?;
+        sum_ms += after.sum_ms.checked_sub(before.sum_ms)?;
+    }
+    Some(sum_ms as f64 / count.max(1) as f64)
 }
 
 #[cfg(test)]
@@ -441,6 +474,23 @@ pub(super) mod tests {
             (sample.clients.len(), sample.clients[1].address.as_str()),
             (2, "0:0:0:0:0:0:0:1:5001")
         );
+    }
+
+    #[test]
+    fn latency_covers_only_the_requests_between_two_polls() {
+        let polled = |reads: &str, read_ms: &str| {
+            let mut sample = Sample::default();
+            sample.read_mntr(&format!(
+                "zk_cnt_readlatency\t{reads}\nzk_sum_readlatency\t{read_ms}\n\
+                 zk_updatelatency_count\t1.0E7\nzk_updatelatency_sum\t5.0E7\n"
+            ));
+            sample
+        };
+        let before = polled("1000000", "100");
+        assert_eq!(latency_between(&before, &polled("1000004", "2100")), Some(500.0));
+        assert_eq!(latency_between(&before, &before), Some(0.0));
+        assert_eq!(latency_between(&before, &polled("3", "0")), None, "the totals were reset");
+        assert_eq!(latency_between(&before, &sample()), None, "the totals are unknown");
     }
 
     #[test]
