@@ -16,6 +16,7 @@ mod units;
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
 pub use assess::former_member::{FORMER_MEMBER_REMEDY, former_member_message};
+pub use assess::pauses::RecentPauses;
 pub use assess::refused_backups::RefusedBackup;
 pub use assess::refused_clients::{OversizedRequests, SessionAhead};
 pub use assess::replaced_data::ReplacedData;
@@ -98,6 +99,7 @@ kinds! {
     DataReplaced    "data-replaced"  "This server has replaced its data after a digest mismatch.";
     DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
+    ProcessPaused   "process-paused" "The process repeatedly gets no CPU time.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate or CRL expires soon or is invalid, or its \
                                       file cannot be loaded.";

@@ -113,7 +113,11 @@ impl Maintenance {
             services.health.pause_tracker.record_sleep();
             dispatcher.yield_to_waiters();
             if sleep_ms > 0 && !is_reaping && !is_trimming {
+                let asleep_ms = services.now().mono_ms;
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
+                let awake_ms = services.now().mono_ms;
+                let pause_tracker = &services.health.pause_tracker;
+                pause_tracker.record_oversleep(awake_ms, awake_ms - asleep_ms, sleep_ms);
             }
         }
 

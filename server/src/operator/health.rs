@@ -61,6 +61,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         tick_ms: config.tick_time_ms.into(),
         started_ms: observations.started_ms,
         unpaused_since_ms: observations.pause_tracker.since_ms(now.mono_ms),
+        pauses: observations.pause_tracker.recent(),
         service: ServiceFacts {
             is_stopping: status == Status::Stopping,
             is_serving: status.is_serving(),

@@ -18,6 +18,7 @@ mod members;
 mod membership;
 mod non_voter;
 mod other_members;
+pub(super) mod pauses;
 mod pending_config;
 mod quorum;
 pub(super) mod refused_backups;
@@ -121,6 +122,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(disk::corrupt_files(facts));
     drafts.extend(disk::full_disk(facts));
     drafts.extend(disk::slow_fsyncs(facts));
+    drafts.extend(pauses::finding(facts));
     drafts.extend(disk_errors::finding(facts));
     drafts.extend(digest_mismatch::finding(facts));
     drafts.extend(digest_dispute::finding(facts));

@@ -72,6 +72,8 @@ pub struct Facts {
     /// The end of the last pause of this process. A wait during a pause says nothing about other
     /// members, the disk or the threads, so only later time counts.
     pub unpaused_since_ms: u64,
+    /// The pauses of this process in the last minute.
+    pub pauses: super::RecentPauses,
     /// Whether clients are served, and since when.
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.

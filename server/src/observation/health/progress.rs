@@ -1,7 +1,10 @@
 //! Detects process pauses and stalled writes for the health checks. The maintenance thread samples
 //! both twenty times a second, which keeps this bookkeeping off the write path.
 
+use oxkeeper_base::unpoisoned;
+use oxkeeper_monitor::health::RecentPauses;
 use oxkeeper_proto::Zxid;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A longer gap between two samples means that the process was paused.
@@ -15,11 +18,17 @@ pub(crate) struct PauseTracker {
     /// When the sampling (maintenance) thread last woke up.
     sampled_ms: AtomicU64,
     is_asleep: AtomicBool,
+    recent: Mutex<RecentPauses>,
 }
 
 impl PauseTracker {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self { since_ms: now_ms.into(), sampled_ms: now_ms.into(), is_asleep: false.into() }
+        Self {
+            since_ms: now_ms.into(),
+            sampled_ms: now_ms.into(),
+            is_asleep: false.into(),
+            recent: Mutex::default(),
+        }
     }
 
     /// Records that the sampling thread has woken up.
@@ -34,6 +43,18 @@ impl PauseTracker {
     /// Records that the sampling thread is going to sleep.
     pub(crate) fn record_sleep(&self) {
         self.is_asleep.store(true, Ordering::SeqCst);
+    }
+
+    /// Records that the sampling thread has slept for `slept_ms` instead of `planned_ms`. Only
+    /// oversleeping counts, so the time that a start, a reload or an fsync takes does not.
+    pub(crate) fn record_oversleep(&self, now_ms: u64, slept_ms: u64, planned_ms: u64) {
+        // On average, a pause begins in the middle of the planned sleep.
+        unpoisoned(self.recent.lock()).record(now_ms, slept_ms.saturating_sub(planned_ms / 2));
+    }
+
+    /// Returns the pauses of the last minute.
+    pub(crate) fn recent(&self) -> RecentPauses {
+        unpoisoned(self.recent.lock()).clone()
     }
 
     /// Returns when the last pause ended. Another thread may ask before the sampling thread has

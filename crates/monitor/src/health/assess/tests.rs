@@ -26,6 +26,7 @@ pub(super) fn standalone_facts() -> Facts {
         tick_ms: 500,
         started_ms: LONG_AGO_MS,
         unpaused_since_ms: LONG_AGO_MS,
+        pauses: Default::default(),
         service: ServiceFacts {
             is_serving: true,
             since_ms: LONG_AGO_MS,
