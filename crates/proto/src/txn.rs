@@ -6,6 +6,7 @@
 //!
 //! A *part* is one operation of a multi. Any other transaction has exactly one part.
 
+use crate::ErrorCode;
 use crate::acl::ENCODED_OPEN;
 use crate::jute::{JuteError, Reader, Record, Write};
 use crate::op::{ControlKind, InternalKind, OpCode, OpKind, WriteKind};
@@ -316,6 +317,16 @@ impl<'a> OpSummary<'a> {
             Effect::Other => (None, None),
         };
         Ok(Self { op, effect, path: path.unwrap_or_default(), data, rest: r.rest() })
+    }
+
+    /// Returns the error code if this part records a failure.
+    #[inline]
+    pub fn error(&self) -> Option<ErrorCode> {
+        if self.op == OpCode::ERROR {
+            Reader::new(self.rest).int().ok().map(ErrorCode)
+        } else {
+            None
+        }
     }
 
     /// Reads the new version of a setData.

@@ -82,6 +82,7 @@ use crate::execution::apply::{Commit, Origin, Outcome};
 use crate::execution::inbox::Item;
 use crate::execution::prepare::{OverQuota, check_acl_eagerly};
 use crate::wire::request::{ConnId, Now, Write};
+use bytes::Bytes;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
@@ -577,7 +578,8 @@ impl Core {
         )
     }
 
-    fn reject_eagerly(&mut self, error: ErrorCode, origin: Origin) {
+    fn reject_eagerly(&mut self, error: ErrorCode, body: Bytes, mut origin: Origin) {
+        origin.request = Some(Box::new(body));
         self.in_flight.push_back(InFlight::for_client(origin, Awaits::Refused(error)));
     }
 

@@ -4,6 +4,7 @@
 pub mod apply;
 pub mod audit;
 pub mod commits;
+pub mod denial;
 pub mod inbox;
 pub(crate) mod overlay;
 pub mod prepare;

@@ -29,6 +29,7 @@ mod backlog;
 mod clickhouse;
 mod connect_queue;
 mod connections;
+mod denials;
 mod events;
 mod handshake;
 mod large_frames;
@@ -178,6 +179,7 @@ struct Logs {
     /// Requests with a higher latency than this are logged. `u64::MAX` disables the slow request
     /// log.
     slow_threshold_ms: u64,
+    denials: denials::DenialLimiter,
 }
 
 /// Memory that is reused between requests.
@@ -250,7 +252,12 @@ impl Front {
             keeper: Default::default(),
             admin: Default::default(),
             stats: FrontStats::default(),
-            logs: Logs { audit: None, session_listener: None, slow_threshold_ms: u64::MAX },
+            logs: Logs {
+                audit: None,
+                session_listener: None,
+                slow_threshold_ms: u64::MAX,
+                denials: Default::default(),
+            },
             log_limiters: LogLimiters::default(),
             scratch: Scratch::default(),
         }

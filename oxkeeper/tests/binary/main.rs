@@ -8,6 +8,7 @@ mod certs;
 mod command_line;
 mod data_copies;
 mod delete_all;
+mod denied_requests;
 mod diagnostics;
 mod edited_members;
 mod ensemble;

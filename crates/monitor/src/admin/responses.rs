@@ -390,9 +390,12 @@ impl Serialize for Monitor<'_> {
         }
 
         if let Some(health) = &server.health {
-            report_oxkeeper_keys(health, server.elections.as_ref(), |key, value| {
-                map.serialize_entry(key, &value)
-            })?;
+            report_oxkeeper_keys(
+                metrics.reading,
+                health,
+                server.elections.as_ref(),
+                |key, value| map.serialize_entry(key, &value),
+            )?;
         }
         map.end()
     }

@@ -328,7 +328,7 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     report_provider_keys(metrics.families.unwrap_or_default(), &mut line)?;
 
     let Some(health) = &view.health else { return Ok(()) };
-    report_oxkeeper_keys(health, view.elections.as_ref(), |key, value| {
+    report_oxkeeper_keys(metrics.reading, health, view.elections.as_ref(), |key, value| {
         line(key, Value::Integer(value))
     })
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::histogram::Distribution;
 use super::number::JavaDouble;
-use super::registry::{Distributions, Metrics, Reading, Stage, SummaryReading};
+use super::registry::{Distributions, LifetimeCounter, Metrics, Reading, Stage, SummaryReading};
 use super::report::GaugeValues;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
 use crate::health::{Headroom, Health, Kind, Limit, Serving, Severity};
@@ -195,6 +195,12 @@ impl Exporter {
             families.push(family);
         }
 
+        let denied = Family::new(
+            "oxkeeper_denied_requests_total",
+            "counter",
+            "Requests of this server's clients that an ACL denied with NoAuth. Each denied read of a multiRead counts.",
+        );
+        families.push(denied.with_value(reading.lifetime_counter(LifetimeCounter::Denied) as f64));
         families.push(request_durations(&current, reading));
         families.push(stage_durations(&current, reading));
         families

@@ -142,10 +142,12 @@ pub enum LifetimeCounter {
     NonMtlsLocal,
     /// Syncs of the log that took longer than the warning threshold.
     FsyncThresholdExceeded,
+    /// Operations that an ACL has denied.
+    Denied,
 }
 
 impl LifetimeCounter {
-    const COUNT: usize = 4;
+    const COUNT: usize = 5;
 }
 
 /// The latency that a request counts towards, beside that of all requests.
@@ -197,7 +199,12 @@ impl Metrics {
 
     /// Increments a counter that `srst` does not reset.
     pub fn increment_lifetime_counter(&self, counter: LifetimeCounter) {
-        self.shared.lifetime_counters[counter as usize].fetch_add(1, Relaxed);
+        self.add_to_lifetime_counter(counter, 1);
+    }
+
+    /// Adds to a counter that `srst` does not reset.
+    pub fn add_to_lifetime_counter(&self, counter: LifetimeCounter, count: u64) {
+        self.shared.lifetime_counters[counter as usize].fetch_add(count, Relaxed);
     }
 
     /// Resets everything but each [`LifetimeCounter`], as `srst` does. Sets keep their keys.

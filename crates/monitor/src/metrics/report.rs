@@ -194,8 +194,9 @@ pub fn report_provider_keys<E>(
     Ok(())
 }
 
-/// Calls `each` with Oxkeeper's additional keys: health and election statistics.
+/// Calls `each` with Oxkeeper's additional keys: health, denials and election statistics.
 pub fn report_oxkeeper_keys<E>(
+    reading: &Reading,
     health: &Health,
     elections: Option<&CoreCounts>,
     mut each: impl FnMut(&str, i64) -> Result<(), E>,
@@ -204,6 +205,7 @@ pub fn report_oxkeeper_keys<E>(
     each("oxkeeper_disk_full", i64::from(health.finding(Kind::DiskFull).is_some()))?;
     each("oxkeeper_missing_members", health.missing_member_count() as i64)?;
     each("oxkeeper_findings", health.problem_count() as i64)?;
+    each("oxkeeper_denied_requests", reading.lifetime_counter(LifetimeCounter::Denied) as i64)?;
 
     let Some(CoreCounts { kept, resubmitted, peer, .. }) = elections else { return Ok(()) };
     for (cause, count) in ElectionCause::ALL.iter().zip(peer.leaders_found_by_cause) {

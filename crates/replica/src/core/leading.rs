@@ -438,7 +438,7 @@ impl Core {
             return;
         }
         if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
-            return self.reject_eagerly(error, origin);
+            return self.reject_eagerly(error, body, origin);
         }
 
         match op.kind() {
@@ -486,7 +486,7 @@ impl Core {
         write: &ClientWrite<'_>,
         mut origin: Option<Origin>,
     ) {
-        let ClientWrite { session, cxid, .. } = *write;
+        let ClientWrite { session, cxid, body: original_body, .. } = *write;
 
         let version = self.options.compatible_with;
         let downgrade = match origin {
@@ -520,6 +520,11 @@ impl Core {
                 None => self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None),
             };
         };
+
+        // A write with a plan has succeeded.
+        if let (None, Some(origin)) = (&plan, &mut origin) {
+            origin.keep_request_if_denied(&payload, original_body);
+        }
         self.propose(now, zxid, payload, InFlight::proposed(session, zxid, origin, plan));
     }
 

@@ -205,7 +205,7 @@ impl Core {
 
         let Some(origin) = self.handle_local_session(now, op, &body, origin) else { return };
         if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
-            return self.reject_eagerly(error, origin);
+            return self.reject_eagerly(error, body, origin);
         }
         let awaits = if op == OpCode::SYNC { Awaits::Sync } else { Awaits::Forwarded };
         self.send_request(body, Some(identities), origin, awaits);
@@ -270,7 +270,12 @@ impl Core {
             .as_ref()
             .is_some_and(|entry| !txn_match::matches_txn(entry.op(), &entry.body, &payload));
 
-        let mut origin = entry.and_then(|entry| entry.origin);
+        let mut origin = entry.and_then(|InFlight { mut origin, body, .. }| {
+            if matches!(OpCode(header.kind), OpCode::ERROR | OpCode::MULTI) {
+                origin.as_mut()?.keep_request_if_denied(&payload, &body);
+            }
+            origin
+        });
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
         let must_close = is_moved || is_mismatch;
         let mut close =

@@ -14,6 +14,7 @@ mod watch_locks;
 
 use self::clickhouse::{Entries, write_reply};
 use self::watch_locks::WatchLocks;
+use crate::execution::denial::{Denial, denied_part};
 use crate::execution::inbox::{AnsweredRequest, FrontShared, Inbox, Item};
 use crate::execution::read::{ReadContext, WatchesAccess, end_multi};
 use crate::limits::meter::{Meter, record_write, record_writes};
@@ -46,8 +47,8 @@ pub struct Origin {
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
     /// The request body, if the reply cannot be built from the transaction alone: a ClickHouse
-    /// Keeper write, or a multi that was rewritten for an older ZooKeeper. Boxed because it is
-    /// rare.
+    /// Keeper write, or a multi that was rewritten for an older ZooKeeper. A denied write has it
+    /// too, for the log. Boxed because it is rare.
     pub request: Option<Box<Bytes>>,
 }
 
@@ -279,6 +280,9 @@ pub fn apply(
             }
             Outcome::Refusal(err) => {
                 if let Some(origin) = origin {
+                    if err == ErrorCode::NO_AUTH {
+                        fronts.push_denial(origin, 0);
+                    }
                     fronts.reply(origin, 0, |out| frame::header(out, origin.xid, 0, err));
                 }
             }
@@ -391,6 +395,12 @@ fn apply_in_full(
     }
 
     let Some(origin) = origin else { return };
+    if origin.request.is_some()
+        && let Some(part) = denied_part(payload)
+    {
+        fronts.push_denial(origin, part);
+    }
+
     // Only a successful ClickHouse Keeper write needs a special reply. A failed one gets an
     // ordinary ZooKeeper error reply below.
     if origin.op.is_keepers()
@@ -416,6 +426,13 @@ impl Fronts<'_> {
     fn push(&mut self, front: u16, item: Item) {
         self.touched |= 1 << front;
         self.inbox(usize::from(front)).items.push(item);
+    }
+
+    /// Reports that an ACL has denied the operation number `part` of a write.
+    fn push_denial(&mut self, origin: &Origin, part: usize) {
+        let Origin { connection, op, .. } = *origin;
+        let denial = Denial::of_write(origin, part);
+        self.push(connection.front, Item::Denied { connection, op, denial });
     }
 
     fn push_to_all(&mut self, item: impl Fn() -> Item) {
@@ -520,6 +537,7 @@ fn run_queued_reads(
             shared_parts: &mut shared_parts,
             multi_read_limits: &shared[index].multi_read_limits,
             exceeded_limit: None,
+            denial: None,
         };
 
         let zxid = tree.last_zxid().0;
@@ -536,6 +554,9 @@ fn run_queued_reads(
         });
         if let Some(exceeded_limit) = context.exceeded_limit {
             inbox.items.push(Item::ExceededLimit { connection, exceeded_limit });
+        }
+        if let Some(denial) = context.denial {
+            inbox.items.push(Item::Denied { connection, op: answered.op, denial });
         }
         inbox.shared_parts.extend(shared_parts.drain(..));
     }

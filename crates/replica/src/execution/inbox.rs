@@ -2,6 +2,7 @@
 //! connections. Replies, watch events and control messages share it, so that clients see them in
 //! commit order.
 
+use super::denial::Denial;
 use crate::limits::multi_read::MultiReadLimits;
 use crate::wire::frame::SharedPart;
 use crate::wire::request::ConnId;
@@ -82,6 +83,15 @@ pub enum Item {
         connection: ConnId,
         /// The limit.
         exceeded_limit: ExceededLimit,
+    },
+    /// Count and log a request that an ACL has denied.
+    Denied {
+        /// Connection of the client.
+        connection: ConnId,
+        /// Operation of the request.
+        op: OpCode,
+        /// What was denied.
+        denial: Box<Denial>,
     },
     /// Pass the transaction of a ClickHouse Keeper write to the audit log, which builds its lines
     /// from it. The reply to the write is the next item for this connection.

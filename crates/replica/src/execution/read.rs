@@ -9,6 +9,7 @@ mod multi;
 
 pub use crate::execution::inbox::ExceededLimit;
 
+use crate::execution::denial::Denial;
 use crate::execution::inbox::FrontShared;
 use crate::limits::meter::Meter;
 use crate::limits::multi_read::MultiReadLimits;
@@ -78,6 +79,8 @@ pub struct ReadContext<'a> {
     pub multi_read_limits: &'a MultiReadLimits,
     /// Set by the read if its reply exceeds a size limit, so that the caller can log that.
     pub exceeded_limit: Option<ExceededLimit>,
+    /// Set by the read if an ACL denies it, so that the caller can count and log that.
+    pub denial: Option<Box<Denial>>,
 }
 
 /// Ends the reply to a multi or a multiRead.
@@ -237,8 +240,8 @@ impl<'a> ReadContext<'a> {
         }
 
         let node = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut());
-        if let Some(node) = node {
-            self.check_permission(node, perms::READ)?;
+        if node.is_some_and(|node| !self.permits(node, perms::READ)) {
+            return Err(self.deny(path));
         }
 
         // A missing node is watched, too: the event reports its creation.
@@ -254,13 +257,15 @@ impl<'a> ReadContext<'a> {
     /// passwords.
     fn get_acl(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let request = GetAclRequest::read(r)?;
-        let node = self.node(request.path.as_deref())?;
-        self.check_permission(node, perms::READ)
-            .or_else(|_| self.check_permission(node, perms::ADMIN))?;
+        let path = required(request.path.as_deref())?;
+        let node = self.node(Some(path))?;
 
-        let shown = match self.check_permission(node, perms::ADMIN) {
-            Ok(()) => node.acl().clone(),
-            Err(_) => self.schemes.mask_digests(node.acl(), self.identities),
+        let shown = if self.permits(node, perms::ADMIN) {
+            node.acl().clone()
+        } else if self.permits(node, perms::READ) {
+            self.schemes.mask_digests(node.acl(), self.identities)
+        } else {
+            return Err(self.deny(path));
         };
         GetAclResponse { acl: Some(to_records(&shown)), stat: node.stat() }.write(out);
         Ok(())
@@ -305,8 +310,7 @@ impl<'a> ReadContext<'a> {
     #[inline(always)]
     fn readable(&mut self, path: &str) -> Result<Node<'a>, ReadError> {
         let node = self.node(Some(path))?;
-        self.check_permission(node, perms::READ)?;
-        Ok(node)
+        if self.permits(node, perms::READ) { Ok(node) } else { Err(self.deny(path)) }
     }
 
     pub(crate) fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
@@ -408,13 +412,19 @@ impl<'a> ReadContext<'a> {
         ErrorCode::NO_NODE.into()
     }
 
-    #[inline]
-    fn check_permission(&self, node: Node<'_>, perm: i32) -> Result<(), ReadError> {
-        if is_open(node.acl()) || self.schemes.permits(node.acl(), perm, self.identities) {
-            Ok(())
-        } else {
-            Err(ErrorCode::NO_AUTH.into())
+    /// Records a read that an ACL denies, and returns its error.
+    #[cold]
+    fn deny(&mut self, path: &str) -> ReadError {
+        match &mut self.denial {
+            Some(denial) => denial.count += 1,
+            None => self.denial = Some(Denial::new(path)),
         }
+        ErrorCode::NO_AUTH.into()
+    }
+
+    #[inline]
+    fn permits(&self, node: Node<'_>, perm: i32) -> bool {
+        is_open(node.acl()) || self.schemes.permits(node.acl(), perm, self.identities)
     }
 }
 

@@ -123,6 +123,7 @@ impl Front {
                     self.log_exceeded_limit(now, id.slot, exceeded_limit);
                 }
             }
+            Item::Denied { connection: id, op, denial } => self.record_denial(now, id, op, &denial),
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
                 if waits && self.connection(id).is_some() {
                     self.flow.add_barrier(id.slot, 0);

@@ -203,6 +203,7 @@ impl Front {
             shared_parts: &mut self.scratch.shared_parts,
             multi_read_limits: &self.shared.multi_read_limits,
             exceeded_limit: None,
+            denial: None,
         }
     }
 
@@ -219,8 +220,12 @@ impl Front {
         let max_length = self.options.max_length;
         let mut read_context = self.read_context(tree, slot, identities);
         read_context.serve(xid, op, body, max_length, out);
-        if let Some(exceeded_limit) = read_context.exceeded_limit {
+        let ReadContext { exceeded_limit, denial, .. } = read_context;
+        if let Some(exceeded_limit) = exceeded_limit {
             self.log_exceeded_limit(now, slot, exceeded_limit);
+        }
+        if let Some(denial) = denial {
+            self.record_denial(now, self.id(slot), op.into(), &denial);
         }
         let bytes = out.len() - start + shared_part_bytes(&self.scratch.shared_parts);
 

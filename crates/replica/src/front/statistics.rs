@@ -116,6 +116,8 @@ pub struct FrontStats {
     pub revalidations: u64,
     /// Number of replies whose connection had closed.
     pub stale_replies: u64,
+    /// Number of operations that an ACL has denied.
+    pub denied: u64,
     /// Reads since the metrics were last updated.
     pub reads: ReadMetrics,
     /// Answered requests since the metrics were last updated.

@@ -4,6 +4,7 @@
 use super::*;
 use oxkeeper_monitor::health::JAAS_REMEDY;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
+use oxkeeper_monitor::metrics::LifetimeCounter;
 use oxkeeper_proto::OpCode;
 use oxkeeper_replica::front::SlowRequest;
 use oxkeeper_replica::limits::flow::Wait;
@@ -19,11 +20,15 @@ impl Reactor {
         self.received_before = stats.received;
         self.sent_before = stats.sent;
         recorder.add(Counter::BytesReceivedCount, take(&mut stats.received_bytes));
-        // The bitwise OR tests with one branch whether any of the three counters is not zero.
-        if stats.watch_bytes | stats.stale_replies | stats.large_rejected != 0 {
+        // The bitwise OR tests with one branch whether any of these counters is not zero.
+        if stats.watch_bytes | stats.stale_replies | stats.large_rejected | stats.denied != 0 {
             recorder.add(Counter::WatchBytes, take(&mut stats.watch_bytes));
             recorder.add(Counter::StaleReplies, take(&mut stats.stale_replies));
             recorder.add(Counter::LargeRequestsRejected, take(&mut stats.large_rejected));
+            if stats.denied > 0 {
+                let metrics = &self.services.metrics;
+                metrics.add_to_lifetime_counter(LifetimeCounter::Denied, take(&mut stats.denied));
+            }
         }
         if let Some(Sizes { last, min, max }) = stats.sizes.take() {
             recorder.response_sizes(ResponseSizes {

@@ -117,7 +117,9 @@ impl<'a> ReadContext<'a> {
             }
             return Err(self.miss(path));
         };
-        self.check_read_permission(node, state)?;
+        if !self.may_read(node, state) {
+            return Err(self.deny(path));
+        }
 
         let table = match part.op {
             OpCode::EXISTS => {
@@ -177,7 +179,9 @@ impl<'a> ReadContext<'a> {
         // A placeholder for the number of names, which is known only after the loop.
         out.int(0);
         for (name, child) in node.child_nodes() {
-            self.check_read_permission(child, state)?;
+            if !self.may_read(child, state) {
+                return Err(self.deny(path));
+            }
             let is_ephemeral = matches!(child.owner_kind(), OwnerKind::Ephemeral(_));
             if is_ephemeral == (kind == list_kind::EPHEMERAL) {
                 out.ustring(Some(name));
@@ -195,13 +199,8 @@ impl<'a> ReadContext<'a> {
         Ok(())
     }
 
-    fn check_read_permission(
-        &self,
-        node: Node<'_>,
-        state: &mut MultiReadState,
-    ) -> Result<(), ErrorCode> {
-        let is_permitted = self.tree.is_open(node.id())
-            || state.permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
-        if is_permitted { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+    fn may_read(&self, node: Node<'_>, state: &mut MultiReadState) -> bool {
+        self.tree.is_open(node.id())
+            || state.permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)
     }
 }

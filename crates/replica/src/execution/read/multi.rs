@@ -60,7 +60,7 @@ impl ReadContext<'_> {
             let node = self.node(Some(path)).and_then(|node| {
                 let is_permitted =
                     permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
-                if is_permitted { Ok(node) } else { Err(ErrorCode::NO_AUTH.into()) }
+                if is_permitted { Ok(node) } else { Err(self.deny(path)) }
             });
             if let (Some(remaining), Ok(node)) = (&mut remaining_bytes, &node) {
                 let rest = remaining.checked_sub(counted_bytes(op, *node));
