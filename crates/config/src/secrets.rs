@@ -36,9 +36,16 @@ fn mask_urls(text: &str) -> Cow<'_, str> {
 
         // A password may contain an unescaped `/`, `@` or space, so it extends to the last `@`.
         if let Some(at) = url.rfind('@') {
+            let credentials = &url[..at];
+            if mask_parameters(credentials) != credentials {
+                // The `@` may be part of a parameter's password, whose end is then unknown.
+                masked.extend([MASK, after]);
+                continue;
+            }
+
             // A user without a password is often a token.
-            if let Some((user, _)) = url[..at].split_once(':') {
-                masked.extend([&mask_parameters(user), ":"]);
+            if let Some((user, _)) = credentials.split_once(':') {
+                masked.extend([user, ":"]);
             }
             masked.push_str(MASK);
             url = &url[at..];
@@ -265,6 +272,8 @@ mod tests {
             ("http://ops:S/S@S S:S@[::1]:80", "http://ops:***@[::1]:80"),
             ("a://u:S@one,b://v:S@two", "a://u:***@one,b://v:***@two"),
             ("jdbc:x://db:1/a?user=u&Password=S&b=1", "jdbc:x://db:1/a?user=u&Password=***&b=1"),
+            ("jdbc:x://db/a?user=u&password=S@S", "jdbc:x://***"),
+            ("jdbc:x://db:1/a?password=S@S", "jdbc:x://***"),
             ("jdbc:x://db;pwd=S", "jdbc:x://db;pwd=***"),
             ("https://S@host:8080/a?b=c&apiKey=S", "https://***@host:8080/a?b=c&apiKey=***"),
             ("zk/host:1@REALM", "zk/host:1@REALM"),
