@@ -695,7 +695,7 @@ pub fn write(
             };
             restored.notes.extend(lock.warning.clone());
             // The file is removed first, while it is still locked.
-            locks.push((is_new.then(|| TemporaryLockFile(path)), lock));
+            locks.push((LockFile { path, must_remove: is_new }, lock));
         }
 
         let entries = disk.list(&directory).map_err(create_error)?;
@@ -727,17 +727,26 @@ pub fn write(
     let _ = fs::remove_dir_all(&unfinished);
 
     let snapshot = replaced?;
+    for (file, _) in &mut locks {
+        file.must_remove = true;
+    }
     restored.notes.extend(owner_warning(&snapshot, &to.data));
     Ok(snapshot)
 }
 
-/// A lock file that a restore has created. It must not stay: `backup` would take a ZooKeeper's
-/// directory with that file for a backup, and move the server's data aside.
-struct TemporaryLockFile(PathBuf);
+/// The lock file of a restore's target. It must not stay in a server's directory: if ZooKeeper runs
+/// there, `backup` would take it for a backup, and move the server's data aside. A failed restore
+/// keeps a file that it has found, because its target may be a backup.
+struct LockFile {
+    path: PathBuf,
+    must_remove: bool,
+}
 
-impl Drop for TemporaryLockFile {
+impl Drop for LockFile {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
+        if self.must_remove {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
 
