@@ -7,7 +7,7 @@ use crate::peers::timers::TLS_PROBE_TIMEOUT;
 use crate::tls::{HostnameMismatch, Phase, SessionError};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
-use oxkeeper_zab::{HostPort, Member};
+use oxkeeper_zab::Member;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::thread;
@@ -59,44 +59,49 @@ fn has_unnamed_peer(config: &ServerConfig, tls: &LinkTls) -> bool {
         b"GET /api/health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
     let mut health = Vec::new();
-    let _ = ask_in_plaintext(config.client_address(), b"hlth", &mut health);
+    if let Ok(socket) = connect_locally(config.client_address()) {
+        ask_in_plaintext(socket, b"hlth", &mut health);
+    }
 
     // The client port may accept only TLS, with a CA that is not the quorum's. The AdminServer uses
     // the quorum's stores.
-    if let (Some(admin), Some(ensemble)) = (&config.operator.admin, &config.ensemble) {
+    if let (Some(admin), Some(ensemble)) = (&config.operator.admin, &config.ensemble)
+        && let ip = admin.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into())
+        && let Ok(socket) = connect_locally((ip, admin.port).into())
+    {
         let (active, _proposed) = ensemble.dialable_configs();
         let own = active.members.get(&ensemble.my_id).and_then(|member| member.addresses.first());
         if let (true, Some(own)) = (admin.force_https, own) {
-            let to = HostPort { port: admin.port, ..own.election() };
-            handshake(&to, tls, HTTP_REQUEST, &mut health);
+            handshake(socket, &own.election().host, tls, HTTP_REQUEST, &mut health);
         } else {
-            let ip = admin.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-            let _ = ask_in_plaintext((ip, admin.port).into(), HTTP_REQUEST, &mut health);
+            ask_in_plaintext(socket, HTTP_REQUEST, &mut health);
         }
     }
     String::from_utf8_lossy(&health).contains("a certificate that names no member")
 }
 
-/// Sends a request to a port of this machine, and appends the response.
-fn ask_in_plaintext(
-    mut to: SocketAddr,
-    request: &[u8],
-    response: &mut Vec<u8>,
-) -> io::Result<usize> {
+/// Connects to a port that this machine listens on.
+fn connect_locally(mut to: SocketAddr) -> io::Result<TcpStream> {
     if to.ip().is_unspecified() {
         to.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    let mut socket = TcpStream::connect_timeout(&to, TLS_PROBE_TIMEOUT)?;
+    let socket = TcpStream::connect_timeout(&to, TLS_PROBE_TIMEOUT)?;
     socket.set_read_timeout(Some(TLS_PROBE_TIMEOUT))?;
-    socket.write_all(request)?;
-    socket.read_to_end(response)
+    Ok(socket)
+}
+
+/// Sends a request, and appends as much of the response as arrives.
+fn ask_in_plaintext(mut socket: TcpStream, request: &[u8], response: &mut Vec<u8>) {
+    let _ = socket.write_all(request).and_then(|()| socket.read_to_end(response));
 }
 
 /// Returns `None` if one of the member's addresses is accepted, because one is enough to connect.
 fn mismatch(member: &Member, tls: &LinkTls) -> Option<HostnameMismatch> {
     let mut found = None;
     for address in &member.addresses {
-        match handshake(&address.election(), tls, b"", &mut Vec::new()) {
+        let to = address.election();
+        let Ok(socket) = open_socket(&to) else { continue };
+        match handshake(socket, &to.host, tls, b"", &mut Vec::new()) {
             Some(Names::Accepted) => return None,
             Some(Names::Rejected(mismatch)) => found = Some(mismatch),
             None => {}
@@ -105,16 +110,16 @@ fn mismatch(member: &Member, tls: &LinkTls) -> Option<HostnameMismatch> {
     found
 }
 
-/// Returns `None` if the port is unreachable, or the handshake fails for another reason. A
+/// Returns `None` if the handshake fails for another reason. A
 /// `request` that is not empty is sent after the handshake, and its response is appended.
 fn handshake(
-    to: &HostPort,
+    mut socket: TcpStream,
+    host: &str,
     tls: &LinkTls,
     request: &[u8],
     response: &mut Vec<u8>,
 ) -> Option<Names> {
-    let mut socket = open_socket(to).ok()?;
-    let mut session = tls.dial(&to.host, socket.peer_addr().ok()?.ip());
+    let mut session = tls.dial(host, socket.peer_addr().ok()?.ip());
     let deadline = Instant::now() + TLS_PROBE_TIMEOUT;
 
     let mut received = [0; 4096];
@@ -134,7 +139,7 @@ fn handshake(
             Ok(Phase::Open | Phase::Ended) => return Some(Names::Accepted),
             Ok(_) => {}
             Err(SessionError::OtherHost { subject, .. }) => {
-                return Some(Names::Rejected(HostnameMismatch { host: to.host.clone(), subject }));
+                return Some(Names::Rejected(HostnameMismatch { host: host.to_owned(), subject }));
             }
             Err(_) => return None,
         }
