@@ -5,6 +5,7 @@
 mod cluster;
 mod report;
 mod responses;
+mod sessions;
 mod split_brain;
 mod table;
 mod view;

@@ -15,5 +15,6 @@ pub(crate) mod metrics_server;
 pub(crate) mod peer_checks;
 pub(crate) mod ports;
 mod refusal;
+mod session_protection;
 mod slices;
 mod views;

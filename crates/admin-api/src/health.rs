@@ -22,6 +22,8 @@ pub struct Health {
     pub is_writable: Option<bool>,
     /// Oxkeeper 0.7.0 and older do not report it.
     pub quorum_certificate: Option<QuorumCertificate>,
+    /// `None` without a leader. Oxkeeper 0.8.0 and older do not report it.
+    pub sessions: Option<Sessions>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.
@@ -46,6 +48,31 @@ pub struct QuorumCertificate {
     /// Also true without `sslQuorum`.
     pub is_usable: bool,
     /// The certificate's subject and its fault; empty if it is usable.
+    pub reason: String,
+}
+
+/// Whether a client can resume another's session with the password that follows from its id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sessions {
+    /// Whether this server gives new sessions secret passwords.
+    pub is_protected: bool,
+    /// The server that prevents it; `None` also on a standalone server.
+    pub prevented_by: Option<i64>,
+    /// Why it does not; empty if it does.
+    pub reason: String,
+    /// The sessions in this server's tree that accept ZooKeeper's password.
+    pub unprotected: u64,
+    /// Only a server with `oxkeeper.compatibleWith` reports it.
+    pub rollback: Option<Rollback>,
+}
+
+/// Whether clients keep their sessions in a rollback to ZooKeeper or Oxkeeper 0.8.0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rollback {
+    pub keeps_sessions: bool,
+    /// Why they may not; empty if they do.
     pub reason: String,
 }
 

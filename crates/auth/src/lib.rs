@@ -24,4 +24,4 @@ pub use schemes::{
     AuthOutcome, Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Sasl,
     SchemeOptions, Schemes,
 };
-pub use session::SessionSecret;
+pub use session::{PasswordCheck, SessionPasswords, SessionSecret};

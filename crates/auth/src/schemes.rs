@@ -4,12 +4,12 @@
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
 use crate::identity::is_within_limits;
 use crate::permissions::{IdentityIndex, MAX_LINEAR_SCAN};
-use crate::{Identity, MechanismFactory, SessionSecret, add_identity, address};
+use crate::{Identity, MechanismFactory, SessionPasswords, SessionSecret, add_identity, address};
 use core::fmt;
 use core::net::IpAddr;
 use oxkeeper_proto::acl::{AclEntry, AclList};
 use oxkeeper_proto::records::Acl;
-use oxkeeper_proto::{ErrorCode, SessionId, java_string, perms};
+use oxkeeper_proto::{ErrorCode, java_string, perms};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -160,7 +160,7 @@ pub struct Schemes {
     external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)>,
     sasl: Option<Sasl>,
     enforced: Option<Vec<Box<str>>>,
-    session_secret: Option<SessionSecret>,
+    passwords: Arc<SessionPasswords>,
     max_length_bytes: usize,
 }
 
@@ -179,22 +179,14 @@ impl Schemes {
             external_schemes: options.external_schemes.clone(),
             sasl: options.sasl.clone(),
             enforced: options.enforced.clone(),
-            session_secret: options.session_secret.clone(),
+            passwords: Arc::new(SessionPasswords::new(options.session_secret.clone())),
             max_length_bytes: options.max_length_bytes,
         })
     }
 
-    /// Returns the password with which a client resumes a session.
-    pub fn session_password(&self, session: SessionId) -> [u8; 16] {
-        self.session_secret
-            .as_ref()
-            .map_or_else(|| session.password(), |secret| secret.password(session))
-    }
-
-    /// Returns a number that differs between servers whose session passwords differ. It is half of
-    /// the password of an id that no session has, so it reveals less than any client learns.
-    pub fn secret_fingerprint(&self) -> u64 {
-        (u128::from_be_bytes(self.session_password(SessionId::NONE)) >> 64) as u64
+    /// Returns the passwords with which clients resume their sessions.
+    pub fn passwords(&self) -> &SessionPasswords {
+        &self.passwords
     }
 
     /// Returns the length of the longest transaction.

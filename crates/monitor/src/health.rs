@@ -250,6 +250,8 @@ pub struct Health {
     /// Why the other members reject this one's quorum certificate, if they do. The server fills
     /// this in.
     pub quorum_certificate_error: Option<String>,
+    /// The protection of sessions, if the server has a leader. The server fills this in.
+    pub sessions: Option<oxkeeper_admin_api::health::Sessions>,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
     /// When the checks ran, ms since 1970.
@@ -289,6 +291,7 @@ impl Health {
             leader: None,
             is_writable: true,
             quorum_certificate_error: None,
+            sessions: None,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],

@@ -20,6 +20,7 @@ pub mod path;
 #[rustfmt::skip]
 pub mod records;
 pub mod session;
+pub mod session_key;
 mod stat;
 pub mod txn;
 pub mod version;
@@ -34,5 +35,6 @@ pub use mismatch::{MismatchRange, MismatchRun};
 pub use mutant::Mutant;
 pub use op::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
 pub use session::SessionId;
+pub use session_key::{KeyPhase, KeyRecord, SessionKey};
 pub use version::ZooKeeperVersion;
 pub use zxid::Zxid;

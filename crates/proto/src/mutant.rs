@@ -242,6 +242,18 @@ pub enum Mutant {
     GapIgnoresMismatch,
     /// An observer keeps its tree after a digest mismatch.
     ObserverIgnoresMismatch,
+    /// Clients get the derived password before a quorum has stored that protection is off.
+    ReleasedBeforeQuorum,
+    /// Protection resumes in the range that it had before.
+    RangeReopened,
+    /// A leader ignores the key records of its members.
+    ReportedKeyIgnored,
+    /// A password in doubt gets "expired" although the session lives.
+    DoubtExpires,
+    /// A server accepts the derived password for a range that it has not heard of yet.
+    UnknownRangeAccepted,
+    /// The `oxkeeper.compatibleWith` of an unlisted observer turns protection off.
+    UnlistedObserverCloses,
 }
 
 impl Mutant {
@@ -321,6 +333,12 @@ impl Mutant {
         (Self::LateMismatchCostsVote, "mismatch-survives-restart, after a crash"),
         (Self::GapIgnoresMismatch, "gap-has-no-vote, a digest mismatch"),
         (Self::ObserverIgnoresMismatch, "quorum-decides-digest, an observer"),
+        (Self::ReleasedBeforeQuorum, "password-keeps-session, an unconfirmed closure"),
+        (Self::RangeReopened, "password-keeps-session, a new range"),
+        (Self::ReportedKeyIgnored, "password-keeps-session, an outdated leader"),
+        (Self::DoubtExpires, "password-keeps-session, a password in doubt"),
+        (Self::UnknownRangeAccepted, "derived-password-is-refused, a lagging server"),
+        (Self::UnlistedObserverCloses, "derived-password-is-refused, an unlisted observer"),
     ];
 
     /// The mutants that need members with files of another history, which the simulator seldom

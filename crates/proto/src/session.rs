@@ -8,6 +8,14 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub i64);
 
+/// The two bits after the server id, and their value in the id of a secret session. The 8 bits of
+/// its range follow.
+const KIND_MASK: i64 = 0b11 << 54;
+const SECRET_KIND: i64 = 0b01 << 54;
+const RANGE_SHIFT: u32 = 46;
+/// The id of a secret session makes room for its range by dropping these low bits of the counter.
+const DROPPED_BITS: u32 = 8;
+
 impl SessionId {
     /// Stands for no session: in requests for a new one, and in transactions of the server itself.
     pub const NONE: SessionId = SessionId(0);
@@ -30,6 +38,32 @@ impl SessionId {
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.wrapping_add(1))
+    }
+
+    /// Takes the next id from this counter: a secret one in `range`, or else an ordinary one.
+    #[must_use]
+    pub const fn take(&mut self, range: Option<u8>) -> Self {
+        let (id, step) = match range {
+            Some(range) => (self.in_range(range), 1 << DROPPED_BITS),
+            // The clock is at a time that would make the id look secret.
+            None if self.range().is_some() => (Self(self.0 | KIND_MASK), 1),
+            None => (*self, 1),
+        };
+        self.0 = self.0.wrapping_add(step);
+        id
+    }
+
+    /// Returns the id of a secret session that stands for this value of the counter.
+    #[must_use]
+    pub const fn in_range(self, range: u8) -> Self {
+        let server = (self.server_id() as i64) << 56;
+        let position = (self.0 >> DROPPED_BITS) & ((1 << RANGE_SHIFT) - 1);
+        Self(server | SECRET_KIND | (range as i64) << RANGE_SHIFT | position)
+    }
+
+    /// Returns the range, if the id has the form of a secret session's.
+    pub const fn range(self) -> Option<u8> {
+        if self.0 & KIND_MASK == SECRET_KIND { Some((self.0 >> RANGE_SHIFT) as u8) } else { None }
     }
 
     /// Computes the password that a client needs to resume the session: 16 bytes of Java's `Random`
@@ -106,6 +140,27 @@ mod tests {
             ("0x10000000000000000", None),
         ] {
             assert_eq!(text.parse().ok(), expected.map(SessionId), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn secret_ids_keep_the_server_and_follow_the_clock() {
+        const NOW_MS: u64 = 1_799_000_000_000;
+        let mut counter = SessionId::first(200, NOW_MS);
+        let mut ids: Vec<_> = (0..256).map(|_| counter.take(Some(255))).collect();
+        // A restart one millisecond later continues after them.
+        ids.push(SessionId::first(200, NOW_MS + 1).take(Some(255)));
+
+        assert!(ids.windows(2).all(|pair| pair[0].next() == pair[1]));
+        assert!(ids.iter().all(|id| id.server_id() == 200 && id.range() == Some(255)));
+    }
+
+    #[test]
+    fn an_ordinary_id_never_looks_secret() {
+        const YEAR_MS: u64 = 365 * 86_400_000;
+        for year in 0..100 {
+            let id = SessionId::first(3, year * YEAR_MS).take(None);
+            assert_eq!((id.server_id(), id.range()), (3, None), "{year}");
         }
     }
 

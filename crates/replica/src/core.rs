@@ -24,6 +24,7 @@
 //! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
 //! | `reconnect` | clients that resume their sessions |
+//! | `session_key` | secret session passwords |
 //! | `cxids` | matching transactions to client requests |
 //! | `incoming` | validating transactions from other servers |
 //! | `zab_outputs` | commits, role changes and client events that the Zab peer reports |
@@ -59,6 +60,7 @@ mod reconnect;
 mod reloading;
 mod role;
 mod scheduler;
+mod session_key;
 pub mod sessions;
 mod zab_outputs;
 
@@ -374,6 +376,11 @@ impl Core {
             Input::ReopenSession { connection, session, timeout_ms } => {
                 self.reopen_by_role(now, tree, connection, session, timeout_ms)
             }
+            Input::CheckSessionEnded { connection, session } => {
+                self.check_session_ended(now, connection, session)
+            }
+            Input::SessionKeySaved(record) => self.zab.confirm_session_key(now_ms, record),
+            Input::SessionKeyLost => self.zab.save_session_key(),
             Input::Write(write) => self.write_by_role(now, tree, write),
             Input::Touch { session, timeout_ms } => self.touch(now, session, timeout_ms),
             Input::Detach { connection, session } => self.detach(connection, session),
@@ -590,7 +597,10 @@ impl Core {
     #[inline(always)]
     fn answer_ready(&mut self) {
         let is_ready = |first: &InFlight| {
-            !matches!(first.awaits, Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync)
+            !matches!(
+                first.awaits,
+                Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync | Awaits::SessionCheck(_)
+            )
         };
         if self.in_flight.front().is_some_and(is_ready) {
             self.answer_ready_slow_path();
@@ -604,7 +614,9 @@ impl Core {
                 Awaits::Refused(error) => Outcome::Refusal(error),
                 Awaits::Synced => Outcome::Synced { body: std::mem::take(&mut first.body) },
                 Awaits::EarlierWrites(connection) => Outcome::EarlierWritesApplied { connection },
-                Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => return,
+                Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync | Awaits::SessionCheck(_) => {
+                    return;
+                }
             };
 
             let Some(entry) = self.in_flight.pop_front() else { return };
@@ -614,13 +626,17 @@ impl Core {
     }
 }
 
-/// Takes the next free session id. Ids contain the server's start time, but clocks may be set back,
-/// so a live session may already have one of them.
-fn allocate_session_id(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
-    while *next == SessionId::NONE || is_taken(*next) {
-        *next = next.next();
+/// Takes the next free session id, which is secret if there is a `range`. Ids contain the server's
+/// start time, but clocks may be set back, so a live session may already have one of them.
+fn allocate_session_id(
+    next: &mut SessionId,
+    range: Option<u8>,
+    is_taken: impl Fn(SessionId) -> bool,
+) -> SessionId {
+    loop {
+        let session = next.take(range);
+        if session != SessionId::NONE && !is_taken(session) {
+            return session;
+        }
     }
-    let session = *next;
-    *next = session.next();
-    session
 }

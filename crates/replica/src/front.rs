@@ -202,6 +202,7 @@ struct LogLimiters {
     ensemble_name: LogLimiter,
     no_quorum_contact: LogLimiter,
     later_zxid: LogLimiter,
+    doubtful_password: LogLimiter,
     lease: LogLimiter,
     eviction: LogLimiter,
 }

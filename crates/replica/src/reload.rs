@@ -127,7 +127,11 @@ pub fn adopt(
         }
         Some(id)
     };
-    state.connections.iter().enumerate().map(adopt_one).collect()
+    let ids = state.connections.iter().enumerate().map(adopt_one).collect();
+
+    // A standalone server has turned protection off before it had these connections.
+    core.retire_secret_passwords();
+    ids
 }
 
 /// Returns the content of `/zookeeper/config`.

@@ -99,6 +99,15 @@ pub enum OpenMode {
     ReadWrite,
     /// For reading and writing; an existing file is emptied.
     Create,
+    /// Like `Create`, for a new file that only its owner may access.
+    CreatePrivate,
+}
+
+impl OpenMode {
+    /// Returns whether this mode creates a file.
+    pub fn creates(self) -> bool {
+        matches!(self, Self::Create | Self::CreatePrivate)
+    }
 }
 
 /// Keeps a directory locked until it is dropped.

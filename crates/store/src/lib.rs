@@ -8,7 +8,8 @@
 //!
 //! 1. [`names`] and [`disk`]: file names, the file system and the data directories.
 //! 2. [`mod@format`]: the file formats.
-//! 3. [`txn_log`], [`snapshot`] and [`session_log`]: reading and writing those files.
+//! 3. [`txn_log`], [`snapshot`], [`session_log`] and [`session_key`]: reading and writing those
+//!    files.
 //! 4. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
 //! 5. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
@@ -18,6 +19,7 @@ pub mod disk;
 pub mod format;
 pub mod names;
 pub mod recovery;
+pub mod session_key;
 pub mod session_log;
 pub mod snapshot;
 pub mod store;

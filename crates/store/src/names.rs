@@ -31,6 +31,8 @@ pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 pub const SESSIONS: &str = "oxkeeper.sessions";
 /// The session log before the last rotation.
 pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
+/// The key of secret session passwords ([`crate::session_key`]).
+pub const SESSION_KEY: &str = "oxkeeper.key";
 /// A copy of the torn tail that startup has last removed from a log, kept for the operator.
 pub const TORN_TAIL: &str = "oxkeeper.torn";
 /// The prefix of the complete copy of a log, until that copy has replaced the log.

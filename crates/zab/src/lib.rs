@@ -50,7 +50,7 @@ mod timers;
 mod wire;
 
 pub use config::files::{ConfigFileStep, DynamicConfigFiles};
-pub use config::options::{DurableState, PeerOptions};
+pub use config::options::{DurableState, PeerOptions, SessionKeyOptions};
 pub use config::quorum::{Hierarchy, Quorum, Sid};
 pub use config::reconfig::{Change, Refusal};
 pub use config::record::{CorruptMembershipRecord, KnownConfigs, MembershipRecord};
@@ -60,7 +60,9 @@ pub use interface::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin
 pub use interface::output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use interface::role_end::{ElectionCause, ProtocolError, RoleEnd};
 pub use interface::sync_job::{OldReader, SyncJob};
-pub use interface::views::{DigestDispute, LeaderView, LearnerView, PeerCounts, Role};
+pub use interface::views::{
+    DigestDispute, LeaderView, LearnerView, PeerCounts, Role, SessionProtection,
+};
 pub use interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 pub use lease::state::Leases;
 pub use peer::{Peer, ServingState, Tail};
@@ -75,4 +77,5 @@ pub use wire::notification::{
 };
 pub use wire::packet::{self, Packet, PacketError, PacketKind};
 pub use wire::packet_queue::{DroppedProposals, MembersChanged, PacketQueue};
+pub use wire::session_key::Blocker;
 pub use wire::vote::{PeerState, Vote};

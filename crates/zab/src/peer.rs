@@ -16,6 +16,7 @@ mod lease_lapse;
 mod membership;
 mod reload;
 mod role_end;
+mod session_key;
 mod status;
 mod unheard_voters;
 mod voting;

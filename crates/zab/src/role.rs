@@ -10,4 +10,5 @@ pub(crate) mod master_selector;
 pub(crate) mod observer_master;
 pub(crate) mod old_learners;
 mod probe;
+pub(crate) mod session_key;
 pub(crate) mod shared;

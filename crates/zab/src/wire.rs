@@ -6,4 +6,5 @@ pub(crate) mod heartbeat;
 pub(crate) mod notification;
 pub mod packet;
 pub(crate) mod packet_queue;
+pub(crate) mod session_key;
 pub(crate) mod vote;

@@ -1,6 +1,7 @@
 //! Formats the result of `status` as text or JSON, and derives its exit code.
 
 use super::responses::{Responses, State};
+use super::sessions;
 use super::split_brain::Conflict;
 use super::table;
 use super::voters::{FaultTolerance, Standing, Voters};
@@ -115,6 +116,12 @@ impl Report {
                     say!("ports of {server}: {line}");
                 }
             }
+        }
+
+        let reports =
+            self.named_servers().filter_map(|(name, it)| Some((name, it.health()?.sessions?)));
+        for line in sessions::lines(&reports.collect::<Vec<_>>()) {
+            say!("{line}");
         }
 
         for (finding, text) in

@@ -46,9 +46,14 @@ impl Ensemble {
 
     /// Starts a server on its files as they are.
     pub(crate) fn spawn(&mut self, id: usize) {
+        self.spawn_with(id, &[]);
+    }
+
+    /// Does the same as [`Self::spawn`], with flags such as `-Dname=value`.
+    pub(crate) fn spawn_with(&mut self, id: usize, flags: &[&str]) {
         let home = self.home(id);
         let mut command = Command::new(crate::binary());
-        command.arg("./zoo.cfg").current_dir(&home);
+        command.args(flags).arg("./zoo.cfg").current_dir(&home);
         self.running.insert(id, Process::spawn(&mut command, &home.join("log")).unwrap());
     }
 

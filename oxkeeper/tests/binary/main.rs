@@ -21,6 +21,7 @@ mod released_files;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod restart;
 mod running_server;
+mod session_passwords;
 mod shell;
 mod shell_refusals;
 mod size_limits;

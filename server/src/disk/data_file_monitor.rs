@@ -5,6 +5,7 @@
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
 use crate::disk::last_committed;
 use crate::disk::leader_snapshot::LeaderSnapshot;
+use crate::disk::session_key;
 use crate::disk::write_probe;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -48,6 +49,7 @@ pub(crate) fn run(
             && files.check_and_repair(CheckDepth::Quick).is_ok()
         {
             files.snapshots().retry_failed(dispatcher);
+            session_key::repair(dispatcher);
         }
 
         // Another thread may have failed to write `oxkeeper.epochs`. Only a successful write clears

@@ -15,6 +15,7 @@ pub(crate) use snapshot_schedule::postponed_snapshot_bytes;
 
 use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
+use crate::disk::session_key;
 use crate::disk::snapshots::{SnapshotRequests, estimate_snapshot_bytes};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::record_proposals;
@@ -135,6 +136,11 @@ impl TransactionWriter {
                         entries.push(entry);
                     }
                     LogWork::Config(step) => self.store_config(&step),
+                    LogWork::SessionKey(record) => {
+                        if session_key::save(&dispatcher.services, &record) {
+                            dispatcher.handle(clock::now(), [Input::SessionKeySaved(record)]);
+                        }
+                    }
                     LogWork::Pause(wanted) => pause = Some(wanted),
                     LogWork::Step(step) => {
                         self.write_batch(&mut entries, &mut schedule)?;

@@ -4,7 +4,7 @@
 use crate::observation::ensemble_metrics::record_proposal;
 use bytes::Bytes;
 use oxkeeper_monitor::metrics::Recorder;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::LogFlush;
 use oxkeeper_zab::{ConfigStep, DiskStep};
@@ -18,6 +18,8 @@ pub(crate) enum LogWork {
     Step(DiskStep),
     /// Persists a configuration before any later transaction becomes durable.
     Config(ConfigStep),
+    /// Persists the session key, likewise.
+    SessionKey(KeyRecord),
     /// Makes the writer wait, for a reload.
     Pause(Box<Pause>),
 }

@@ -44,6 +44,8 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let is_read_only = core.is_read_only();
     let status = services.status.get();
     let (since_ms, leader_changes_ms) = observations.service_history();
+    let protection = core.peer().session_protection(now.mono_ms);
+    let key_record = core.peer().session_key();
     drop(core);
 
     let tree = dispatcher.tree();
@@ -52,6 +54,8 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
     let has_newer_znodes = is_for_3_4 && tree.any_container_or_ttl_node().is_some();
     let last_zxid = tree.last_zxid();
+    let sessions =
+        protection.map(|it| super::session_protection::describe(services, it, key_record, &tree));
     drop(tree);
 
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
@@ -108,6 +112,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     Health {
         ports: super::ports::list(services),
         wanted_voters,
+        sessions,
         quorum_certificate_error: config.ensemble.as_ref().and_then(tls::quorum_certificate_error),
         ..health
     }

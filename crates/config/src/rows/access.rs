@@ -83,8 +83,8 @@ options! {
         status: Supported(ByKey),
     }
 
-    /// A file with a secret from which session passwords are derived. Without it, anyone who knows
-    /// a session's id can compute its password. All members must have the same file, and none may
+    /// A file with a secret from which session passwords are derived, in place of the key that
+    /// an ensemble generates by itself. All members must have the same file, and none may
     /// run Apache ZooKeeper. (Oxkeeper only.)
     "oxkeeper.session.secretFile" => {
         scope: FileOrProperty, kind: Path, secure_when: Present,

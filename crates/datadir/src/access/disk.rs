@@ -105,6 +105,8 @@ impl Disk for CopyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
         match mode {
             OpenMode::Create => Ok(Arc::new(NewFile(self.create(path)?))),
+            // No tool writes the session key.
+            OpenMode::CreatePrivate => Err(io::ErrorKind::Unsupported.into()),
             OpenMode::Read | OpenMode::ReadWrite => RealDisk.open(path, mode),
         }
     }

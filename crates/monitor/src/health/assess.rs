@@ -155,6 +155,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         leader: facts.ensemble.as_ref().and_then(|ensemble| ensemble.leader),
         is_writable: disk_errors::is_writable(facts),
         quorum_certificate_error: None,
+        sessions: None,
         since_ms: wall_ms(facts, facts.service.since_ms),
         now_ms: facts.now.wall_ms,
         findings,

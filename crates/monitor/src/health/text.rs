@@ -145,6 +145,7 @@ impl Health {
             sid: self.sid.map(|sid| sid.0),
             leader: self.leader.map(|leader| leader.0),
             is_writable: Some(self.is_writable),
+            sessions: self.sessions.clone(),
             quorum_certificate: Some(api::QuorumCertificate {
                 is_usable: self.quorum_certificate_error.is_none(),
                 reason: self.quorum_certificate_error.clone().unwrap_or_default(),

@@ -102,6 +102,11 @@ impl Clients {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
     }
 
+    /// Returns each session that has a connection, with that connection.
+    pub(super) fn connections(&self) -> impl Iterator<Item = (SessionId, ConnId)> {
+        self.attached.iter().map(|(session, attached)| (*session, attached.connection))
+    }
+
     /// Includes all sessions with a connection in the next report.
     pub(super) fn touch_all(&mut self) {
         self.touched.extend(

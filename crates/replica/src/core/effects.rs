@@ -5,7 +5,7 @@ use crate::core::{Core, Output};
 use crate::execution::apply::Commit;
 use crate::execution::inbox::{Item, Service};
 use bytes::Bytes;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_zab::{ConfigStep, DiskStep, PeerStep};
 
 /// A process around a [`Core`]: a server or a simulated one. Each method executes one [`Output`].
@@ -25,6 +25,9 @@ pub trait Effects {
 
     /// See [`Output::Config`].
     fn config_step(&mut self, step: ConfigStep);
+
+    /// See [`Output::SaveSessionKey`].
+    fn save_session_key(&mut self, record: KeyRecord);
 
     /// See [`Output::Apply`]. The implementation takes the commits out of the vector. The core
     /// reuses whatever allocation is left in it.
@@ -47,6 +50,7 @@ pub trait Effects {
                 Output::Disk(step) => self.disk_step(step),
                 Output::Peer(step) => self.peer_step(step),
                 Output::Config(step) => self.config_step(step),
+                Output::SaveSessionKey(record) => self.save_session_key(record),
                 Output::Apply(mut commits) => {
                     self.apply(&mut commits);
                     self.core().reuse(commits);

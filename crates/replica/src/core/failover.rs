@@ -315,6 +315,11 @@ impl Core {
             match (&entry.awaits, &entry.origin) {
                 // This entry has no origin, but a resumed connection waits for it, so it is kept.
                 (Awaits::EarlierWrites(_), _) => {}
+                // The client asks again, here or on another server.
+                (Awaits::SessionCheck(connection), _) => {
+                    self.close(*connection);
+                    continue;
+                }
                 (_, None) => {
                     // No local client waits for this entry. But if it upgrades a local session, it
                     // is unknown whether that session is now global, so its connection is closed.
@@ -703,6 +708,7 @@ impl Core {
             Awaits::Predecessors(_)
             | Awaits::Refused(_)
             | Awaits::Synced
+            | Awaits::SessionCheck(_)
             | Awaits::EarlierWrites(_) => Held::Answer(entry),
         };
         self.failover.held.entry(connection).or_default().push(held);

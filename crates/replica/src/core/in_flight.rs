@@ -17,6 +17,9 @@ pub(super) enum Awaits {
     Forwarded,
     /// The leader's confirmation of a `sync`.
     Sync,
+    /// The leader's confirmation of a `sync` that shows whether the entry's session has ended. The
+    /// given connection has asked for that session with a password in doubt.
+    SessionCheck(ConnId),
     /// Only the earlier entries of the queue. The reply is then this error code, which may be OK.
     Predecessors(ErrorCode),
     /// Only the earlier entries. The eager ACL check rejected the write, so its reply has no zxid.

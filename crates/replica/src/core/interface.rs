@@ -7,7 +7,7 @@ use crate::execution::inbox::{Item, Service};
 use crate::execution::prepare::PrepareOptions;
 use crate::wire::request::{ConnId, Write};
 use bytes::Bytes;
-use oxkeeper_proto::{SessionId, ZooKeeperVersion, Zxid};
+use oxkeeper_proto::{KeyRecord, SessionId, ZooKeeperVersion, Zxid};
 use oxkeeper_zab::{
     AfterTransfer, ConfigStep, DiskStep, LinkId, Packet, PeerCounts, PeerStep, Sid,
 };
@@ -100,6 +100,18 @@ pub enum Input {
         /// Negotiated timeout, milliseconds.
         timeout_ms: i32,
     },
+    /// A client has asked for a session that is not in the tree, with a password in doubt. It gets
+    /// "expired" if the session has ended, and is disconnected otherwise.
+    CheckSessionEnded {
+        /// Connection of the client.
+        connection: ConnId,
+        /// The session that it has asked for.
+        session: SessionId,
+    },
+    /// The record of an [`Output::SaveSessionKey`] is durable.
+    SessionKeySaved(KeyRecord),
+    /// The key record must be written again, because its write has failed or its file is gone.
+    SessionKeyLost,
     /// A client writes, calls `sync`, or closes its session.
     Write(Write),
     /// A session heartbeat: the client has sent something.
@@ -264,6 +276,7 @@ impl Input {
             self,
             Self::OpenSession { .. }
                 | Self::ReopenSession { .. }
+                | Self::CheckSessionEnded { .. }
                 | Self::Write(_)
                 | Self::Touch { .. }
                 | Self::Detach { .. }
@@ -288,6 +301,9 @@ pub enum Output {
     Peer(PeerStep),
     /// A configuration change, which affects both storage and those connections.
     Config(ConfigStep),
+    /// Write the session key before any later [`Output::Append`]; answered by
+    /// [`Input::SessionKeySaved`] if that succeeds.
+    SaveSessionKey(KeyRecord),
     /// Pass these to [`apply`](crate::execution::apply::apply), in order; answered by [`Input::Applied`].
     Apply(Vec<Commit>),
     /// Put an item into the inbox of a front.

@@ -26,7 +26,10 @@ impl Core {
     /// the caller should handle it now, and `None` if it was queued or dropped.
     pub(super) fn defer_during_transfer(&mut self, input: Input) -> Option<Input> {
         let is_held = match input {
-            Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. } => true,
+            Input::Write(_)
+            | Input::OpenSession { .. }
+            | Input::ReopenSession { .. }
+            | Input::CheckSessionEnded { .. } => true,
             // `StillOpen` would propose the held writes of a kept client, so it must wait too.
             Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
             _ => false,

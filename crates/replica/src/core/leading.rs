@@ -290,8 +290,10 @@ impl Core {
             return self.close(connection);
         }
 
-        let session =
-            allocate_session_id(&mut self.next_session, |id| self.role.session(id).is_some());
+        let range = self.session_range();
+        let session = allocate_session_id(&mut self.next_session, range, |id| {
+            self.role.session(id).is_some()
+        });
         self.role.leading().sessions.open(
             now.mono_ms,
             session,
@@ -345,7 +347,7 @@ impl Core {
     /// Tells a client that its session is unknown, as soon as a quorum has confirmed this leader. A
     /// leader may have been replaced without noticing, and must not report a session as expired
     /// that its successor has created. (Java's leader does not wait.)
-    fn reply_expired_when_confirmed(
+    pub(super) fn reply_expired_when_confirmed(
         &mut self,
         now: Now,
         session: SessionId,

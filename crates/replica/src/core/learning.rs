@@ -63,9 +63,10 @@ impl Core {
         connection: ConnId,
         timeout_ms: i32,
     ) {
+        let range = self.session_range();
         let is_taken =
             |id| tree.session_timeout_ms(id).is_some() || self.clients.connection(id).is_some();
-        let session = allocate_session_id(&mut self.next_session, is_taken);
+        let session = allocate_session_id(&mut self.next_session, range, is_taken);
         self.clients.attach(session, connection, Zxid::ZERO, timeout_ms);
         self.clients.touch(session, timeout_ms);
 

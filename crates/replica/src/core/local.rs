@@ -21,13 +21,14 @@ impl Core {
         connection: ConnId,
         timeout_ms: i32,
     ) {
+        let range = self.session_range();
         let is_taken = |id| {
             self.clients.connection(id).is_some()
                 || self.local.get(id).is_some()
                 || self.role.session(id).is_some()
                 || tree.session_timeout_ms(id).is_some()
         };
-        let session = allocate_session_id(&mut self.next_session, is_taken);
+        let session = allocate_session_id(&mut self.next_session, range, is_taken);
         self.local.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
 
         let item = Item::Session {

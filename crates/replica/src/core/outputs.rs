@@ -4,6 +4,7 @@
 use super::Output;
 use crate::execution::apply::Commit;
 use crate::execution::inbox::Service;
+use oxkeeper_proto::KeyRecord;
 use std::collections::VecDeque;
 
 #[derive(Default)]
@@ -45,6 +46,16 @@ impl Outputs {
     pub(super) fn replace_service(&mut self, service: Service) {
         self.queue.retain(|output| !matches!(output, Output::Serve(_)));
         self.queue.push_back(Output::Serve(service));
+    }
+
+    /// Removes the first [`Output::SaveSessionKey`], and returns its record.
+    pub(super) fn take_session_key(&mut self) -> Option<KeyRecord> {
+        let (at, record) = self.queue.iter().enumerate().find_map(|(at, output)| match output {
+            Output::SaveSessionKey(record) => Some((at, *record)),
+            _ => None,
+        })?;
+        self.queue.remove(at);
+        Some(record)
     }
 
     pub(super) fn reuse(&mut self, mut commits: Vec<Commit>) {

@@ -45,13 +45,7 @@ impl Core {
 
     /// Tells a client that its session is unknown.
     pub(super) fn reply_session_expired(&mut self, connection: ConnId) {
-        let item = Item::Session {
-            connection,
-            session: SessionId::NONE,
-            timeout_ms: 0,
-            created_ms: None,
-            waits: false,
-        };
+        let item = Item::session_expired(connection);
         self.outputs.push_back(Output::Front { front: connection.front, item });
     }
 }

@@ -2,7 +2,7 @@
 //! servers say about clients, and passes disk and network steps on to its caller.
 
 use super::leading::{self, LearnerRequest};
-use super::{Awaits, Core, Output, Role};
+use super::{Awaits, Core, InFlight, Output, Role};
 use crate::execution::apply::{Commit, Outcome};
 use crate::wire::request::Now;
 use bytes::Bytes;
@@ -57,6 +57,11 @@ impl Core {
                         self.set_config_node(now);
                     }
                     self.outputs.push_back(Output::Config(step));
+                }
+                Zab::SaveSessionKey(record) => {
+                    // The fronts get the record now, before any session of its range is applied.
+                    self.schemes.passwords().set_record(record);
+                    self.outputs.push_back(Output::SaveSessionKey(record));
                 }
                 Zab::Role(change) => self.change_role(now, tree, change),
                 Zab::Client(event) => self.client_event(now, tree, event),
@@ -125,14 +130,27 @@ impl Core {
             ClientEvent::Synced if matches!(self.role, Role::Rejoining) => {
                 self.serve_as_learner(now, tree)
             }
-            // Syncs complete in order, so this is the oldest `sync` of a client.
-            ClientEvent::Synced | ClientEvent::SyncDone { .. } => {
-                if let Some(sync) =
-                    self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync))
-                {
-                    sync.awaits = Awaits::Synced;
-                }
+            ClientEvent::Synced | ClientEvent::SyncDone { .. } => self.finish_oldest_sync(),
+            ClientEvent::RangeWanted => {
+                let sessions = tree.sessions().map(|(session, _)| session);
+                self.zab.open_session_range(now.mono_ms, sessions)
             }
+            ClientEvent::RetireSecretPasswords => self.retire_secret_passwords(),
+        }
+    }
+
+    /// Syncs complete in order, so a confirmation is that of the oldest.
+    fn finish_oldest_sync(&mut self) {
+        let is_sync = |it: &InFlight| matches!(it.awaits, Awaits::Sync | Awaits::SessionCheck(_));
+        let Some(at) = self.in_flight.iter().position(is_sync) else { return };
+
+        let entry = &mut self.in_flight[at];
+        if let Awaits::SessionCheck(connection) = entry.awaits {
+            let outcome = Outcome::CheckSessionEnded { connection, session: entry.session };
+            self.in_flight.remove(at);
+            self.add_commit(Commit { outcome, origin: None, close: None });
+        } else {
+            entry.awaits = Awaits::Synced;
         }
     }
 

@@ -83,6 +83,14 @@ pub enum Outcome {
         /// New connection of the client.
         connection: ConnId,
     },
+    /// Tells a client that its session has expired, unless it is in the tree. Then the connection
+    /// is closed without an answer.
+    CheckSessionEnded {
+        /// Connection of the client.
+        connection: ConnId,
+        /// The session that it has asked for.
+        session: SessionId,
+    },
     /// Admits the clients that waited for a leader. The tree now has everything that they may have
     /// seen on other servers.
     AdmitWaiting,
@@ -284,6 +292,13 @@ pub fn apply(
             }
             Outcome::EarlierWritesApplied { connection } => {
                 fronts.push(connection.front, Item::EarlierWritesApplied { connection })
+            }
+            Outcome::CheckSessionEnded { connection, session } => {
+                let item = match tree.session_timeout_ms(session) {
+                    Some(_) => Item::Close { connection },
+                    None => Item::session_expired(connection),
+                };
+                fronts.push(connection.front, item);
             }
             Outcome::ReadDigest { zxid } => result.digest = Some((zxid, tree.digest())),
             Outcome::AdmitWaiting => fronts.push_to_all(|| Item::AdmitWaiting),

@@ -128,6 +128,11 @@ pub enum Item {
         /// The connection.
         connection: ConnId,
     },
+    /// Close a connection if its client holds a secret password.
+    RetireSecretPassword {
+        /// The connection.
+        connection: ConnId,
+    },
     /// These writes will never get a reply, for example because the server's role ended before
     /// their commit. The front must stop counting them as outstanding.
     WritesAbandoned {
@@ -136,6 +141,14 @@ pub enum Item {
     },
     /// Serve these clients from now on, and close the connections of all others.
     Serve(Service),
+}
+
+impl Item {
+    /// Returns the answer to a client whose session is unknown.
+    pub(crate) fn session_expired(connection: ConnId) -> Self {
+        let session = SessionId::NONE;
+        Self::Session { connection, session, timeout_ms: 0, created_ms: None, waits: false }
+    }
 }
 
 /// The request that a reply answers, for back-pressure and statistics.

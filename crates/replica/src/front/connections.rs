@@ -44,6 +44,9 @@ pub(super) struct Connection {
     pub timeout_ms: i32,
     /// Whether the connect request had a `readOnly` field, so that the response must have one too.
     pub supports_read_only: bool,
+    /// Whether the client has presented or received the session's secret password on this
+    /// connection, and has not received the derived one since.
+    pub has_secret_password: bool,
     /// Whether the connection is left out of listings, see [`super::Front::hide`].
     pub is_hidden: bool,
     pub uses_secure_port: bool,
@@ -108,6 +111,7 @@ impl Connections {
             session: SessionId::NONE,
             timeout_ms: 0,
             supports_read_only: false,
+            has_secret_password: false,
             is_hidden: false,
             uses_secure_port: false,
             is_closed_by_server: false,

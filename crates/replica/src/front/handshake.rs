@@ -4,7 +4,7 @@
 
 use super::lease::Admission;
 use super::session_listener::SessionEvent;
-use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
+use super::{Connection, ConnectionOutputs, Context, Flow, Front, Stage, Wait};
 use crate::core::Input;
 use crate::execution::inbox::{AnsweredRequest, Service};
 use crate::wire::frame;
@@ -12,6 +12,7 @@ use crate::wire::java_address::JavaAddress;
 use crate::wire::request::{ConnId, Now};
 use core::net::SocketAddr;
 use log::{debug, info, warn};
+use oxkeeper_auth::PasswordCheck;
 use oxkeeper_proto::records::{ConnectRequest, ConnectResponse};
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _, Zxid, mutant};
 
@@ -225,38 +226,113 @@ impl Front {
         session: SessionId,
         password: Option<&[u8]>,
     ) -> Flow {
-        let id = self.id(context.slot);
-        let is_read_only = self.service == Service::ReadOnly;
-        let connection = &mut self.connections[context.slot as usize];
-        let timeout_ms = connection.timeout_ms;
-
         // Check the password before anything else happens to the session. ZooKeeper closes the
         // session's other connection first, which lets anyone disconnect a client.
-        if password != Some(&self.schemes.session_password(session)[..]) {
-            let peer = JavaAddress(connection.peer);
-            warn!("Incorrect password from {peer} for session {session}");
-            info!("Invalid session {session} for client {peer}, probably expired");
-            write_connect_response(
-                context.out,
-                SessionId::NONE,
-                [0; PASSWORD_BYTES],
-                0,
-                connection.supports_read_only.then_some(is_read_only),
-            );
-            connection.stage = Stage::Closing;
-            self.count_sent(context.slot);
-            return Flow::Close;
-        }
+        let is_in_tree = context.tree.session_timeout_ms(session).is_some();
+        let password = password.unwrap_or_default();
+        let is_secret = match self.schemes.passwords().check(session, password, is_in_tree) {
+            PasswordCheck::Accepted { is_secret } => is_secret,
+            PasswordCheck::InDoubt if !mutant!(DoubtExpires) => {
+                return self.refuse_doubtful_password(context, session, is_in_tree);
+            }
+            PasswordCheck::InDoubt | PasswordCheck::Wrong => {
+                return self.refuse_wrong_password(context, session);
+            }
+        };
 
         if self.is_banned(context, session) {
             return Flow::Drop;
         }
 
+        let id = self.id(context.slot);
         let connection = &mut self.connections[context.slot as usize];
         connection.stage = Stage::Opening;
         connection.session = session;
+        connection.has_secret_password = is_secret;
+        let timeout_ms = connection.timeout_ms;
         self.submissions.push(Input::ReopenSession { connection: id, session, timeout_ms });
         Flow::Pause
+    }
+
+    /// Answers that the session has expired, as ZooKeeper does.
+    fn refuse_wrong_password(&mut self, context: &mut Context<'_>, session: SessionId) -> Flow {
+        let is_read_only = self.service == Service::ReadOnly;
+        let connection = &mut self.connections[context.slot as usize];
+        let peer = JavaAddress(connection.peer);
+        warn!("Incorrect password from {peer} for session {session}");
+        info!("Invalid session {session} for client {peer}, probably expired");
+
+        write_connect_response(
+            context.out,
+            SessionId::NONE,
+            [0; PASSWORD_BYTES],
+            0,
+            connection.supports_read_only.then_some(is_read_only),
+        );
+        connection.stage = Stage::Closing;
+        self.count_sent(context.slot);
+        Flow::Close
+    }
+
+    /// Closes the connection without an answer, so that a legitimate client tries another server.
+    /// If the session may have ended, the core decides.
+    fn refuse_doubtful_password(
+        &mut self,
+        context: &Context<'_>,
+        session: SessionId,
+        is_in_tree: bool,
+    ) -> Flow {
+        let id = self.id(context.slot);
+        let connection = &mut self.connections[context.slot as usize];
+        if let Some(suppressed) = self.log_limiters.doubtful_password.pass(context.now.mono_ms) {
+            warn!(
+                "Refusing session {session} to {}: its password is not the secret one, or this \
+                 server lacks the session key{suppressed}",
+                JavaAddress(connection.peer)
+            );
+        }
+        if is_in_tree {
+            return Flow::Drop;
+        }
+
+        connection.stage = Stage::Opening;
+        self.submissions.push(Input::CheckSessionEnded { connection: id, session });
+        Flow::Pause
+    }
+
+    /// Closes a connection whose client holds a secret password. A client that still waits for its
+    /// connect response gets the derived password with that.
+    pub(super) fn retire_secret_password(
+        &mut self,
+        id: ConnId,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
+        let holds_secret = |it: &&mut Connection| it.stage == Stage::Open && it.has_secret_password;
+        if let Some(connection) = self.connection(id).filter(holds_secret) {
+            info!(
+                "Closing the connection of session {}, so that its client gets a password that \
+                 survives a rollback (oxkeeper.compatibleWith)",
+                connection.session
+            );
+            connection.mark_closed_by_server();
+            outputs.close(id.slot);
+        }
+    }
+
+    /// Returns the password of a connect response, and records whether it is secret. A client that
+    /// has presented the derived password never gets the secret one, because anybody can compute
+    /// the former.
+    fn issue_password(&mut self, id: ConnId, answer: &SessionAnswer) -> [u8; PASSWORD_BYTES] {
+        let is_new = answer.created_ms.is_some();
+        let may_be_secret = self.connection(id).is_some_and(|it| is_new || it.has_secret_password);
+        let passwords = self.schemes.passwords();
+        let secret = if may_be_secret { passwords.secret(answer.session) } else { None };
+        let password = secret.unwrap_or_else(|| passwords.ordinary(answer.session));
+
+        if let Some(connection) = self.connection(id) {
+            connection.has_secret_password = secret.is_some();
+        }
+        password
     }
 
     /// Sends the core's answer to a connect request.
@@ -272,7 +348,7 @@ impl Front {
         let is_read_only = self.service == Service::ReadOnly;
         let tick_ms = self.options.tick_ms;
         let password =
-            if is_valid { self.schemes.session_password(session) } else { [0; PASSWORD_BYTES] };
+            if is_valid { self.issue_password(id, &answer) } else { [0; PASSWORD_BYTES] };
 
         let Some(connection) = self.connection(id) else {
             // The client has disconnected meanwhile.

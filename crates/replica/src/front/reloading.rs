@@ -125,6 +125,7 @@ impl Front {
             session,
             timeout_ms,
             supports_read_only,
+            has_secret_password,
             uses_secure_port,
             has_peer_closed,
             keeper,
@@ -165,7 +166,7 @@ impl Front {
             keeper_features: keeper.0.into(),
             identities: identities.to_vec(),
             watches: Vec::new(),
-            statistics: encode_stats(&stats),
+            statistics: encode_stats(&stats, has_secret_password),
             queued_reads: queued_reads.collect(),
             unread,
             unsent: Vec::new(),
@@ -256,6 +257,8 @@ impl Front {
         connection.has_peer_closed = exported.has_peer_closed;
         connection.identities = identities;
         connection.stats = decode_stats(&exported.statistics);
+        // A release that omits the flag may have inherited the connection from one that has it.
+        connection.has_secret_password = exported.statistics.get(SECRET_PASSWORD_INDEX) != Some(&0);
 
         self.flow.adopt(now.mono_ms, slot, queued_reads);
         if exported.is_sasl_finished {
@@ -273,9 +276,13 @@ impl Front {
 /// The encoding of `last_op: None` in the exported statistics.
 const NO_OP: u64 = u64::MAX;
 
+/// The position among the statistics of [`Connection::has_secret_password`]. They are the only part
+/// of the state that can grow without a new version, which 0.8.0 could not read.
+const SECRET_PASSWORD_INDEX: usize = 15;
+
 /// Encodes the statistics for the reload state. The order is part of the format: new numbers go to
 /// the end, where older releases ignore them.
-fn encode_stats(stats: &ConnectionStats) -> Vec<u64> {
+fn encode_stats(stats: &ConnectionStats, has_secret_password: bool) -> Vec<u64> {
     vec![
         stats.received,
         stats.sent,
@@ -292,6 +299,7 @@ fn encode_stats(stats: &ConnectionStats) -> Vec<u64> {
         stats.received_bytes,
         stats.sent_bytes,
         stats.delayed_ms,
+        has_secret_password.into(),
     ]
 }
 

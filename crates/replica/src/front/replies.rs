@@ -153,6 +153,9 @@ impl Front {
                     outputs.close(id.slot);
                 }
             }
+            Item::RetireSecretPassword { connection: id } => {
+                self.retire_secret_password(id, outputs)
+            }
             Item::WritesAbandoned { writes } => {
                 self.flow.writes_finished(writes);
             }

@@ -433,7 +433,7 @@ impl Ensemble {
                 Output::Peer(PeerStep::Synchronise { .. }) => {
                     unreachable!("all histories are in memory")
                 }
-                Output::Disk(_) | Output::Config(_) => {}
+                Output::Disk(_) | Output::Config(_) | Output::SaveSessionKey(_) => {}
             }
         }
         self.deliveries.extend(deliveries);

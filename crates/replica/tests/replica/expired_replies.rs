@@ -68,6 +68,7 @@ impl Leader {
                 supports_probes: false,
                 supports_cumulative_commits: false,
                 supports_digest_polls: false,
+                supports_session_key: false,
             };
             let packet = Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode());
             leader.handle(Input::Packet { link: link_of(sid), packet });

@@ -1024,7 +1024,7 @@ fn a_session_id_with_a_leading_0xff_creates_ephemerals_unless_it_would_mark_a_tt
 fn an_abandoned_reconnect_attempt_is_closed_when_the_leader_is_lost() {
     let mut world = World::new();
     let (_, session) = world.client();
-    let password = world.schemes.session_password(session);
+    let password = world.schemes.passwords().ordinary(session);
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: 0,

@@ -26,7 +26,7 @@ impl Disk for DryRunDisk {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
-        if mode == OpenMode::Create {
+        if mode.creates() {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
         Ok(Arc::new(DryRunFile(RealDisk.open(path, OpenMode::Read)?)))

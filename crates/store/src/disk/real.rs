@@ -194,6 +194,11 @@ impl<T: Root> Disk for T {
             OpenMode::Read => OFlags::RDONLY,
             OpenMode::ReadWrite => OFlags::RDWR,
             OpenMode::Create => OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC,
+            OpenMode::CreatePrivate => {
+                let flags = OFlags::RDWR | OFlags::EXCL;
+                let file = create::file_at(self.descriptor(), path, flags, 0o600)?;
+                return Ok(Arc::new(RealFile { file, mode }));
+            }
         };
         Ok(Arc::new(RealFile { file: self.open_file(path, flags)?, mode }))
     }

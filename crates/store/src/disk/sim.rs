@@ -640,13 +640,13 @@ impl Disk for SimDisk {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
         let mut state = self.state();
-        if mode == OpenMode::Create {
+        if mode.creates() {
             state.begin("create", path)?;
         }
 
         let inode = match (state.visible.get(path).copied(), mode) {
             (Some(inode), _) => inode,
-            (None, OpenMode::Create) => {
+            (None, OpenMode::Create | OpenMode::CreatePrivate) => {
                 if !path.parent().is_some_and(|parent| state.directories.contains(parent)) {
                     return Err(missing(path));
                 }
@@ -658,7 +658,7 @@ impl Disk for SimDisk {
             (None, _) => return Err(missing(path)),
         };
 
-        if mode == OpenMode::Create {
+        if mode.creates() {
             let number = state.counts.writes;
             let file = state.files.get_mut(&inode).expect("named");
             if file.visible.size > 0 {

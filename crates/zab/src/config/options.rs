@@ -3,7 +3,9 @@
 use crate::config::Config;
 use crate::config::quorum::Sid;
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
+use oxkeeper_proto::{
+    EpochStarts, KeyRecord, Mark, Milestone, SessionKey, Standing, ZooKeeperVersion, Zxid,
+};
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
 #[derive(Clone, Debug)]
@@ -135,6 +137,20 @@ impl PeerOptions {
     pub(crate) fn sync_limit_ms(&self) -> u64 {
         u64::from(self.sync_limit) * self.tick_ms
     }
+}
+
+/// The inputs of [`crate::Peer::use_session_key`].
+#[derive(Clone, Copy, Debug)]
+pub struct SessionKeyOptions {
+    /// The record on this server's disk.
+    pub stored: Option<KeyRecord>,
+    /// A random key and first range, in case no member has a key. `None` if this server has a file
+    /// that it cannot read, and that a new key must not replace.
+    pub fresh: Option<(SessionKey, u8)>,
+    /// Whether `oxkeeper.compatibleWith` is set.
+    pub has_compatible_with: bool,
+    /// `maxSessionTimeout`, milliseconds.
+    pub max_session_ms: u64,
 }
 
 /// The consensus state that a server recovers from disk at startup.

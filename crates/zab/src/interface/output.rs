@@ -11,7 +11,7 @@ use crate::interface::role_end::RoleEnd;
 use crate::interface::sync_job::SyncJob;
 use crate::wire::packet::{AuthIds, Packet};
 use bytes::Bytes;
-use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
+use oxkeeper_proto::{KeyRecord, Milestone, OpCode, SessionId, Zxid};
 
 /// An output. Outputs take effect in their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +30,9 @@ pub enum Output {
     Peer(PeerStep),
     /// A configuration change, which concerns both the storage and the network layer.
     Config(ConfigStep),
+    /// Use this key record from now on, and write it before any later append. Answer with
+    /// [`crate::Peer::confirm_session_key`] if the write succeeds.
+    SaveSessionKey(KeyRecord),
     /// Apply a committed transaction. Transactions come in the order of their zxids, each once.
     Commit {
         /// The transaction's zxid.
@@ -240,6 +243,10 @@ pub enum ClientEvent {
     /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that
     /// was committed before it.
     Synced,
+    /// Leader: secret sessions need a new range; call [`crate::Peer::open_session_range`].
+    RangeWanted,
+    /// Close the connections whose clients hold a secret password, so that they get the derived one.
+    RetireSecretPasswords,
     /// Leader: the answer to [`crate::SyncOrigin::Local`].
     SyncDone {
         /// The ticket of the sync.

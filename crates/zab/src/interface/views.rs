@@ -3,6 +3,7 @@
 use crate::config::quorum::Sid;
 use crate::interface::input::LinkId;
 use crate::interface::role_end::ElectionCause;
+use crate::wire::session_key::Blocker;
 use oxkeeper_proto::Zxid;
 
 /// The role of a server.
@@ -100,4 +101,13 @@ pub struct LearnerView {
     /// When the oldest proposal that it has not acknowledged was sent, milliseconds on the same
     /// clock.
     pub lags_since_ms: Option<u64>,
+}
+
+/// Whether this server gives new sessions secret passwords, and whether a rollback would cost any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionProtection {
+    /// The server that prevents secret passwords; `None` if new sessions get them.
+    pub blocker: Option<(Sid, Blocker)>,
+    /// A server whose clients may hold secret passwords, which an old release would reject.
+    pub undrained: Option<Sid>,
 }

@@ -24,6 +24,9 @@ impl Peer {
 
         self.close_connections();
         self.detector.end_role();
+        if let Some(session_key) = &mut self.shared.session_key {
+            session_key.interrupt_drain();
+        }
         self.shared.leases.lock().resign();
         if let Some(election) = &mut self.election {
             election.stop();

@@ -18,6 +18,7 @@ mod handshake;
 mod lease;
 mod probes;
 mod progress;
+mod session_key;
 
 use crate::config::Config;
 use crate::config::quorum::Sid;
@@ -34,6 +35,7 @@ use digests::PollState;
 use log::warn;
 use oxkeeper_proto::{EpochStarts, Milestone, SessionId, Zxid};
 use progress::ProgressReports;
+use session_key::KeyExchange;
 
 /// How far a learner is in joining its upstream. Each `step` is the number of the disk barrier that
 /// the stage waits for.
@@ -130,6 +132,7 @@ pub(crate) struct Following {
     poll: PollState,
     prober: Prober,
     progress: ProgressReports,
+    key_exchange: KeyExchange,
 }
 
 impl Following {
@@ -175,6 +178,7 @@ impl Following {
             poll: PollState::default(),
             prober: Prober::default(),
             progress: ProgressReports::default(),
+            key_exchange: KeyExchange::default(),
         };
 
         following.dial(shared, 0);
@@ -337,13 +341,19 @@ impl Following {
                 self.handle_partial_packet(now_ms, shared)
             }
             Input::LinkDown { link } => {
-                self.with_observer_master(|observer_master| observer_master.link_down(link))
+                self.with_observer_master(|observer_master| observer_master.link_down(link));
+                self.update_session_key(now_ms, shared);
             }
             Input::Packet { link, packet } => {
                 let is_leased = self.is_leased();
+                let may_change_key_reports =
+                    matches!(packet.kind, PacketKind::SESSIONKEY | PacketKind::ACKEPOCH);
                 self.with_observer_master(|observer_master| {
                     observer_master.packet(now_ms, shared, link, packet, is_leased)
                 });
+                if may_change_key_reports {
+                    self.update_session_key(now_ms, shared);
+                }
             }
             Input::Progress { link } => {
                 self.with_observer_master(|observer_master| observer_master.progress(now_ms, link))
@@ -393,7 +403,11 @@ impl Following {
     fn packet(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), RoleEnd> {
         self.extend_deadline(now_ms, shared);
         match self.stage {
-            Stage::Registering => self.handle_leader_info(shared, &packet),
+            _ if packet.kind == PacketKind::SESSIONKEY => {
+                self.handle_session_key(now_ms, shared, &packet);
+                Ok(())
+            }
+            Stage::Registering => self.handle_leader_info(now_ms, shared, &packet),
             Stage::AwaitingSync if packet.kind == PacketKind::PROGRESS => {
                 self.progress.handle_request(&packet);
                 Ok(())

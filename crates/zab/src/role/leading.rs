@@ -16,6 +16,7 @@ mod lease;
 mod pings;
 mod progress;
 mod reachability;
+mod session_key;
 mod syncs;
 
 use crate::config::quorum::{Quorum, Sid};
@@ -34,6 +35,7 @@ use lease::LeaseTimer;
 use log::warn;
 use oxkeeper_proto::Zxid;
 use progress::Stalls;
+use session_key::RecentOldServer;
 use std::collections::BTreeMap;
 use syncs::PendingSyncs;
 
@@ -94,6 +96,7 @@ pub(crate) struct Leading {
     /// Bytes of the last, the smallest and the largest proposal.
     proposal_sizes: Option<[usize; 3]>,
     stalls: Stalls,
+    recent_old_server: Option<RecentOldServer>,
 }
 
 impl Leading {
@@ -125,6 +128,7 @@ impl Leading {
             deadline_ms: now_ms + epoch_timeout_ms,
             ping_ms: now_ms + ping_interval_ms(shared.options.tick_ms),
             elected_ms: now_ms,
+            recent_old_server: RecentOldServer::inherit(now_ms, shared),
             ..Self::standalone(shared)
         };
 
@@ -163,6 +167,7 @@ impl Leading {
             confirmed_ms: 0,
             proposal_sizes: None,
             stalls: Stalls::default(),
+            recent_old_server: None,
         }
     }
 
@@ -396,6 +401,10 @@ impl Leading {
             (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => {
                 return self.register(now_ms, shared, index, &packet);
             }
+            (stage, PacketKind::SESSIONKEY) if stage >= Stage::Informed => {
+                self.learners[index].handle_key_reports(&packet);
+                self.update_session_key(now_ms, shared, None);
+            }
             (Stage::Informed, PacketKind::ACKEPOCH) => {
                 return self.handle_ack_epoch(now_ms, shared, index, &packet);
             }
@@ -503,6 +512,7 @@ impl Leading {
         self.track_unleased_reports(now_ms, shared);
         self.ping(now_ms, shared, true);
         self.poll_digests(shared);
+        self.update_session_key(now_ms, shared, None);
         Ok(())
     }
 }

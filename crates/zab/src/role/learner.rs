@@ -10,6 +10,7 @@
 
 pub(crate) mod catch_up;
 pub(crate) mod pings;
+mod session_key;
 pub(crate) mod stall;
 
 use crate::config::quorum::Sid;
@@ -19,6 +20,7 @@ use crate::interface::sync_job::OldReader;
 use crate::interface::views::LearnerView;
 use crate::role::learner::catch_up::Source;
 use crate::role::learner::pings::PingTracker;
+use crate::role::learner::session_key::KeyExchange;
 use crate::role::learner::stall::StallCounter;
 use crate::role::old_learners::SyncFailures;
 use crate::role::shared::Shared;
@@ -76,6 +78,8 @@ pub(crate) struct Learner {
     pub supports_cumulative_commits: bool,
     /// See [`LearnerInfo::supports_digest_polls`].
     pub supports_digest_polls: bool,
+    /// `None` without [`LearnerInfo::supports_session_key`].
+    key_exchange: Option<KeyExchange>,
     /// The last zxid that the learner has reported in ACKEPOCH.
     pub last: Zxid,
     /// See [`crate::SyncJob::wants_diff`].
@@ -117,6 +121,7 @@ impl Learner {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            key_exchange: None,
             last: Zxid::ZERO,
             wants_diff: false,
             source: Source::Memory,
@@ -395,6 +400,7 @@ impl Learners {
         learner.supports_probes = info.supports_probes;
         learner.supports_cumulative_commits = info.supports_cumulative_commits;
         learner.supports_digest_polls = info.supports_digest_polls;
+        learner.key_exchange = info.supports_session_key.then(KeyExchange::default);
         learner.is_3_4 = info.config_version.is_none();
         learner.was_member = info.summary.is_some_and(|summary| summary.was_member);
         learner.accepted = epoch_of(packet.zxid);
@@ -447,6 +453,7 @@ impl Learners {
         let learner = &mut self.list[index];
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
+        learner.request_key_reports(shared);
 
         let info = shared.leader_info(learner.summary.as_ref(), is_established);
         if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
@@ -503,6 +510,8 @@ impl Learners {
         if learner.supports_probes {
             shared.send_without_data(link, PacketKind::PROGRESS, packet::REPORT_WHILE_SERVING);
         }
+        // The learner then stores the record before it acknowledges NEWLEADER.
+        learner.announce_session_key(shared);
         catch_up::begin(shared, learner, plan, target.through);
 
         // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those

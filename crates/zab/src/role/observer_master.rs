@@ -11,6 +11,7 @@ use crate::role::shared::Shared;
 use crate::timers::ping_interval_ms;
 use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use crate::wire::packet::{self, LeaderFlags, Packet, PacketKind, RequestData, epoch_zxid};
+use crate::wire::session_key::KeyReport;
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::{OpCode, SessionId, Zxid, mutant};
@@ -105,6 +106,14 @@ impl ObserverMaster {
         self.observers.has_unleased_learner()
     }
 
+    pub(crate) fn key_reports(&self) -> impl Iterator<Item = KeyReport> {
+        self.observers.key_reports()
+    }
+
+    pub(crate) fn announce_session_key(&mut self, shared: &mut Shared) {
+        self.observers.announce_session_key(shared);
+    }
+
     pub(crate) fn take_report_markers(&mut self) -> BTreeMap<Sid, LeaseMessage> {
         std::mem::take(&mut self.report_markers)
     }
@@ -150,6 +159,9 @@ impl ObserverMaster {
                     // such a learner.
                     self.observers.send_leader_info(now_ms, shared, index, self.epoch, false);
                 }
+            }
+            (stage, PacketKind::SESSIONKEY) if stage >= Stage::Informed => {
+                self.observers[index].handle_key_reports(&packet)
             }
             (Stage::Informed, PacketKind::ACKEPOCH) => {
                 self.observers[index].last = packet.zxid;

@@ -15,6 +15,7 @@ use crate::lease::state::Leases;
 use crate::membership::{Bootstrap, BootstrapRule};
 use crate::role::dispute::Dispute;
 use crate::role::old_learners::FailingLearners;
+use crate::role::session_key::SessionKeyState;
 use crate::timers::{HANDSHAKE_ROUND_TRIPS, stalled_link_ticks};
 use crate::wire::notification::ANONYMOUS_SID;
 use crate::wire::packet::{
@@ -72,6 +73,8 @@ pub(crate) struct Shared {
     pub failing_learners: FailingLearners,
     /// See [`crate::Peer::is_upstream_3_4`].
     pub is_upstream_3_4: bool,
+    /// `None` until [`crate::Peer::use_session_key`].
+    pub session_key: Option<SessionKeyState>,
     /// Counters since the start.
     pub counts: PeerCounts,
     pub diagnostics: Diagnostics,
@@ -125,6 +128,7 @@ impl Shared {
             keeper_features: Features::NONE,
             failing_learners: FailingLearners::default(),
             is_upstream_3_4: false,
+            session_key: None,
             counts: PeerCounts::default(),
             diagnostics: Diagnostics::default(),
             outputs: VecDeque::new(),

@@ -91,6 +91,9 @@ kinds! {
     /// Both ways, with a follower that has [`LearnerInfo::supports_digest_polls`]: a message of a
     /// digest poll. Leaders before 0.9.0 ignore it.
     DIGEST = 1007,
+    /// Both ways, with a learner that has [`LearnerInfo::supports_session_key`]: a message about
+    /// the key of session passwords.
+    SESSIONKEY = 1008,
 }
 
 /// The zxid of a leader's PROGRESS packet from 0.4.0 on. It asks the learner to send PROGRESS and
@@ -107,7 +110,7 @@ impl fmt::Display for PacketKind {
 }
 
 /// A packet. Clones share the data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Packet {
     /// Its kind.
     pub kind: PacketKind,
@@ -117,6 +120,19 @@ pub struct Packet {
     pub data: Option<Bytes>,
     /// The identities of a REQUEST's client.
     pub auth: Option<AuthIds>,
+}
+
+/// Omits the data of SESSIONKEY, which must not reach a log.
+impl fmt::Debug for Packet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let data = self.data.as_ref().filter(|_| self.kind != PacketKind::SESSIONKEY);
+        f.debug_struct("Packet")
+            .field("kind", &self.kind)
+            .field("zxid", &self.zxid)
+            .field("data", &data)
+            .field("auth", &self.auth)
+            .finish()
+    }
 }
 
 /// The reason why bytes are not a packet. The link must be closed, since the next packet cannot be
@@ -241,6 +257,8 @@ pub struct LearnerInfo {
     pub supports_cumulative_commits: bool,
     /// Whether it answers digest polls, as Oxkeeper does from 0.9.0 on if digests are enabled.
     pub supports_digest_polls: bool,
+    /// Whether it knows secret session passwords, as Oxkeeper does from 0.9.0 on.
+    pub supports_session_key: bool,
 }
 
 /// The maximum number of proposals that one ACK or COMMIT covers. It bounds the work that one
@@ -461,6 +479,7 @@ impl LearnerInfo {
     const PROBES: u8 = 2;
     const CUMULATIVE_COMMITS: u8 = 4;
     const DIGEST_POLLS: u8 = 8;
+    const SESSION_KEY: u8 = 16;
 
     /// Reads the data of the packet. Older servers send less of it.
     pub fn decode(data: Option<&[u8]>) -> Self {
@@ -485,6 +504,7 @@ impl LearnerInfo {
             supports_probes: flags & Self::PROBES != 0,
             supports_cumulative_commits: flags & Self::CUMULATIVE_COMMITS != 0,
             supports_digest_polls: flags & Self::DIGEST_POLLS != 0,
+            supports_session_key: flags & Self::SESSION_KEY != 0,
         }
     }
 
@@ -505,7 +525,8 @@ impl LearnerInfo {
                 flag(self.supports_leases, Self::LEASES)
                     | flag(self.supports_probes, Self::PROBES)
                     | flag(self.supports_cumulative_commits, Self::CUMULATIVE_COMMITS)
-                    | flag(self.supports_digest_polls, Self::DIGEST_POLLS),
+                    | flag(self.supports_digest_polls, Self::DIGEST_POLLS)
+                    | flag(self.supports_session_key, Self::SESSION_KEY),
             );
         }
         out.into()
@@ -616,6 +637,7 @@ mod tests {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         let transaction = hex("03000019ece10000 00000002 0000000100000003 000001a2015f890c \
                                00000005 00000002 2f61 00000001 32 00000001 00000002 \
@@ -746,6 +768,7 @@ mod tests {
                 supports_probes: false,
                 supports_cumulative_commits: false,
                 supports_digest_polls: false,
+                supports_session_key: false,
             }
             .encode();
             let info = LearnerInfo::decode(Some(&whole[..length]));
@@ -761,6 +784,7 @@ mod tests {
                     supports_probes: false,
                     supports_cumulative_commits: false,
                     supports_digest_polls: false,
+                    supports_session_key: false,
                 }
             );
         }

@@ -174,6 +174,9 @@ impl Server {
                 Output::Client(ClientEvent::Moved { session }) => format!("moved {}", session.0),
                 Output::Client(ClientEvent::Synced) => "synced".to_owned(),
                 Output::Client(ClientEvent::SyncDone { ticket }) => format!("sync {ticket} done"),
+                Output::SaveSessionKey(record) => format!("save key {:?}", record.phase),
+                Output::Client(ClientEvent::RangeWanted) => "range wanted".to_owned(),
+                Output::Client(ClientEvent::RetireSecretPasswords) => "retire passwords".to_owned(),
             });
         }
         lines
@@ -760,6 +763,7 @@ fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
         supports_probes: false,
         supports_cumulative_commits: false,
         supports_digest_polls: false,
+        supports_session_key: false,
     };
     Packet::with_data(kind, z(accepted, 0), info.encode())
 }
@@ -1026,6 +1030,7 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         supports_probes: false,
         supports_cumulative_commits: false,
         supports_digest_polls: false,
+        supports_session_key: false,
     };
     server.learner_sends(
         2,
@@ -1064,6 +1069,7 @@ fn a_learner_with_a_diverged_history_gets_a_snapshot() {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         server.handle(Input::LinkUp { link: LinkId(1) });
         server
@@ -1294,6 +1300,7 @@ fn learners_that_violate_the_protocol_are_dropped() {
         supports_probes: false,
         supports_cumulative_commits: false,
         supports_digest_polls: false,
+        supports_session_key: false,
     };
     let old_protocol = LearnerInfo {
         sid: Some(2),
@@ -1305,6 +1312,7 @@ fn learners_that_violate_the_protocol_are_dropped() {
         supports_probes: false,
         supports_cumulative_commits: false,
         supports_digest_polls: false,
+        supports_session_key: false,
     };
     let cases: [(&str, Vec<Packet>); 5] = [
         (
@@ -1381,6 +1389,7 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
@@ -1597,6 +1606,7 @@ fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         server.handle(Input::LinkUp { link: LinkId(1) });
         server
@@ -1829,6 +1839,7 @@ fn a_learner_ahead_in_the_leaders_own_epoch_is_treated_as_foreign() {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         hello.data = Some(learner.encode());
         server.handle(Input::LinkUp { link: LinkId(2) });
@@ -2357,6 +2368,7 @@ fn a_server_outside_the_configuration_is_recognised_after_a_reconnect() {
             supports_probes: false,
             supports_cumulative_commits: false,
             supports_digest_polls: false,
+            supports_session_key: false,
         };
         server.handle(Input::LinkUp { link: LinkId(link) });
         server.learner_sends(

@@ -19,6 +19,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "failover",
             "role::old_learners",
             "role::dispute",
+            "role::session_key",
             "role::shared",
             "role::probe",
             "role::learner",
@@ -31,7 +32,17 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ),
     (
         "crates/store",
-        &["names", "disk", "format", "txn_log", "snapshot", "session_log", "recovery", "store"],
+        &[
+            "names",
+            "disk",
+            "format",
+            "txn_log",
+            "snapshot",
+            "session_log",
+            "session_key",
+            "recovery",
+            "store",
+        ],
     ),
     (
         "crates/tree",

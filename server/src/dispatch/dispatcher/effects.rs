@@ -15,7 +15,7 @@ use crate::peers::quorum::links::Task;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use oxkeeper_monitor::metrics::Summary;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::execution::apply::Commit;
@@ -124,6 +124,10 @@ impl Effects for CoreEffects<'_> {
     fn config_step(&mut self, step: ConfigStep) {
         self.dispatcher.links().submit(Task::Config(step.clone()));
         self.log.push(LogWork::Config(step));
+    }
+
+    fn save_session_key(&mut self, record: KeyRecord) {
+        self.log.push(LogWork::SessionKey(record));
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {

@@ -49,7 +49,7 @@ fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
         "enforced": security.enforced_schemes,
         // Only a fingerprint of the secret is passed on: the password that it gives for session id
         // 0, which no session has.
-        "session_secret": handoff::to_base64(&schemes.session_password(SessionId::NONE)),
+        "session_secret": handoff::to_base64(&schemes.passwords().ordinary(SessionId::NONE)),
     })
 }
 

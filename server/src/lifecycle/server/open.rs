@@ -2,8 +2,8 @@
 
 use super::{Opened, Process};
 use crate::disk::recovery::{self, Recovered};
-use crate::disk::session_log;
 use crate::disk::transaction_writer::ReplayStats;
+use crate::disk::{session_key, session_log};
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::services::{Services, StartupState};
 use crate::lifecycle::listeners::{Listeners, address_of};
@@ -69,7 +69,7 @@ impl Opened {
         let ledger = open_ledger(&config, &store)?;
         let core_options = config.core_options();
         let reports = core_options.reports.clone();
-        let core = new_core(&config, core_options, schemes.clone(), peer, &tree, now);
+        let mut core = new_core(&config, core_options, schemes.clone(), peer, &tree, now);
 
         let secure_address = address_of(listeners.secure.as_ref());
         let startup = StartupState {
@@ -80,6 +80,7 @@ impl Opened {
             secure_port: SecurePort::new(secure_address, listeners.secure_failure.clone()),
         };
         let services = Arc::new(Services::new(config, schemes, metrics, store, startup));
+        session_key::load(&services, &mut core, &tree, now);
         if replayed.has_diverged {
             services.health.replacements.record_mismatch(tree.last_zxid());
         }

@@ -470,7 +470,7 @@ pub(super) fn close_session(client_admin: &ClientAdmin, session: SessionId) -> R
     let identities =
         enforced.map(|scheme| Identity::new(scheme, "")).chain([operator_identity()]).collect();
 
-    let password = schemes.session_password(session);
+    let password = schemes.passwords().accepted(session);
     loopback::close_session(&client_admin.tasks, identities, session, &password).map_err(|error| {
         match error {
             ChangeError::Refused(code) => {

@@ -77,7 +77,7 @@ macro_rules! requests {
                 }
                 Request::Time => to_line(&client_admin.dispatcher.services.now().wall_ms),
                 Request::SecretFingerprint => {
-                    to_line(&client_admin.dispatcher.services.schemes.secret_fingerprint())
+                    to_line(&client_admin.dispatcher.services.schemes.passwords().secret_file_fingerprint())
                 }
                 $(Request::$request(rpc) => to_line(&rpc.handle(client_admin)),)*
             }

@@ -39,7 +39,7 @@ impl SecretCheck {
         let request = to_line(&Request::SecretFingerprint).into();
         let responses = peers.call(&due, request, || services.is_stopping());
 
-        let own = services.schemes.secret_fingerprint();
+        let own = services.schemes.passwords().secret_file_fingerprint();
         for (sid, response) in due.iter().zip(responses) {
             let Some(comparison) = self.members.get_mut(sid) else { continue };
             comparison.ask_at_ms = response.is_err().then_some(now_ms + RETRY_INTERVAL_MS);

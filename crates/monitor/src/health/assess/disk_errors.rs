@@ -21,6 +21,8 @@ pub enum DiskWrite {
     EpochRecord,
     /// One of this server's own snapshots.
     Snapshot,
+    /// The session key. A file that cannot be read counts too, because it is not replaced.
+    SessionKey,
 }
 
 /// The failures of the [`DiskWrite`]s, and of storing a leader's snapshot.
@@ -57,6 +59,12 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         Some((DiskWrite::Snapshot, error)) => {
             format!("snapshots cannot be written to dataDir: {error}")
         }
+        Some((DiskWrite::SessionKey, error)) => {
+            let message = format!("the session key cannot be stored in dataDir: {error}");
+            let remedy = "check the free space, and the owner of oxkeeper.key; if that file could \
+                          not be read, reload the server afterwards";
+            return Some(DraftFinding::new(Kind::DiskErrors, Severity::Warning, message, remedy));
+        }
         // A hang is reported only while the server is serving, because a sync with the leader can
         // keep the files busy for longer than `HUNG_MS`.
         None if is_hung(facts) && facts.service.is_serving => {
@@ -70,9 +78,11 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
 }
 
 /// Returns whether the small writes of an election would succeed. A failed snapshot does not tell:
-/// it is much larger, and may be long ago.
+/// it is much larger, and may be long ago. An election does not need the session key.
 pub(super) fn is_writable(facts: &Facts) -> bool {
-    let has_failed = facts.disk_errors.failures.keys().any(|write| *write != DiskWrite::Snapshot);
+    let is_needed =
+        |write: &DiskWrite| !matches!(write, DiskWrite::Snapshot | DiskWrite::SessionKey);
+    let has_failed = facts.disk_errors.failures.keys().any(is_needed);
     !(has_failed || is_hung(facts) || facts.is_log_blocked || facts.disk_full_since_ms.is_some())
 }
 

@@ -177,7 +177,8 @@ pub struct Connection {
     /// The connection's watches. Each is the index of a path in [`State::paths`], and the kinds of
     /// watch that are set on that path.
     pub watches: Vec<(u32, WatchKinds)>,
-    /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them.
+    /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them. The
+    /// last number says whether its client holds a secret password.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
     pub queued_reads: Vec<ExportedRead>,

@@ -87,6 +87,7 @@ impl Following {
         }
 
         if leader_flags.is_none_or(|leader_flags| leader_flags.asks_for_sessions) {
+            self.update_session_key(now_ms, shared);
             self.progress.record_session_report(now_ms);
             shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
         } else {

@@ -247,7 +247,7 @@ impl Following {
                 self.commit_and_activate(shared, packet)
             }
             PacketKind::NEWLEADER if self.stage == Stage::CatchingUp => {
-                self.handle_new_leader(shared, &packet)
+                self.handle_new_leader(now_ms, shared, &packet)
             }
             // ZooKeeper 3.4.5 sends it twice until a quorum has acknowledged it (ZOOKEEPER-1324).
             PacketKind::NEWLEADER
@@ -304,7 +304,12 @@ impl Following {
     }
 
     /// Handles NEWLEADER: the history is complete, and becomes that of the epoch.
-    fn handle_new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), RoleEnd> {
+    fn handle_new_leader(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), RoleEnd> {
         if packet.zxid != epoch_zxid(self.epoch) {
             return Err(ProtocolError::WrongEpoch.into());
         }
@@ -315,6 +320,7 @@ impl Following {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
         self.truncate_tail(shared);
+        self.check_upstream_release(now_ms, shared);
 
         // Only ZooKeeper 3.4 sends NEWLEADER without a configuration.
         shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
@@ -390,6 +396,7 @@ impl Following {
 
         self.apply_leader_flags(now_ms, shared, flags);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
+        self.update_session_key(now_ms, shared);
 
         let is_observer_master = shared.options.observer_masters && !self.is_observer;
         if is_observer_master && let Some(link) = self.link {

@@ -5,7 +5,7 @@
 //! *counts* if the leader may use it for the quorum of its new epoch. ACKEPOCH carries the
 //! learner's current epoch if the promise counts, and -1 otherwise.
 
-use super::{Following, Stage};
+use super::{Following, KeyExchange, Stage};
 use crate::interface::input::LinkId;
 use crate::interface::output::{Output, PeerStep};
 use crate::interface::role_end::{ProtocolError, RoleEnd};
@@ -68,6 +68,7 @@ impl Following {
     pub(super) fn dial(&mut self, shared: &mut Shared, attempts: u32) {
         let link = shared.new_link();
         self.link = Some(link);
+        self.key_exchange = KeyExchange::default();
         self.stage = Stage::Connecting { attempts: attempts + 1, retry_ms: 0 };
         shared.outputs.push_back(Output::Peer(PeerStep::Dial {
             link,
@@ -118,6 +119,7 @@ impl Following {
             supports_probes: true,
             supports_cumulative_commits: true,
             supports_digest_polls: shared.options.digest_enabled,
+            supports_session_key: shared.session_key.is_some(),
         };
         shared.send(
             link,
@@ -128,6 +130,7 @@ impl Following {
     /// Handles LEADERINFO, and promises the epoch unless a later one was promised.
     pub(super) fn handle_leader_info(
         &mut self,
+        now_ms: u64,
         shared: &mut Shared,
         packet: &Packet,
     ) -> Result<(), RoleEnd> {
@@ -174,7 +177,7 @@ impl Following {
         {
             self.stage = Stage::Accepting { step: shared.accept_epoch(self.epoch) };
         } else {
-            self.acknowledge_epoch(shared, -1);
+            self.acknowledge_epoch(now_ms, shared, -1);
         }
         Ok(())
     }
@@ -209,6 +212,7 @@ impl Following {
 
         if elects_nobody || (promise_counts && is_everybody_known) {
             self.acknowledge_epoch(
+                now_ms,
                 shared,
                 if promise_counts { shared.epochs.current() } else { -1 },
             );
@@ -237,16 +241,16 @@ impl Following {
         }
 
         if promise_counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
-            self.acknowledge_epoch(shared, shared.epochs.current());
+            self.acknowledge_epoch(now_ms, shared, shared.epochs.current());
         } else if now_ms >= until_ms {
             shared.report_obstacle(shared.voter_summary.obstacle());
-            self.acknowledge_epoch(shared, -1);
+            self.acknowledge_epoch(now_ms, shared, -1);
         }
         Ok(())
     }
 
     /// Sends ACKEPOCH with the current epoch, or with -1 for a promise that does not count.
-    fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
+    fn acknowledge_epoch(&mut self, now_ms: u64, shared: &mut Shared, current: i64) {
         assert!(
             current == -1 || shared.epochs.accepted() == self.epoch,
             "epoch-promised-once: the promise of {} is not durable",
@@ -260,6 +264,7 @@ impl Following {
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };
 
+        self.report_session_key(now_ms, shared);
         let mut data = (current as i32).to_be_bytes().to_vec();
         data.extend((shared.wants_diff && self.is_upstream_oxkeeper).then_some(WANTS_DIFF));
         self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));

@@ -173,6 +173,8 @@ impl Leading {
         // A ZooKeeper learner sends no summary, but its current epoch shows that it has been a
         // member.
         learner.was_member |= learner.summary.is_none() && current > 0;
+        // An old learner must turn protection off before it serves.
+        self.update_session_key(now_ms, shared, None);
 
         if self.phase != Phase::Promises {
             self.start_pending_catch_ups(now_ms, shared);
@@ -373,6 +375,7 @@ impl Leading {
         self.update_leases(now_ms, shared);
 
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
+        self.update_session_key(now_ms, shared, None);
         for index in 0..self.learners.len() {
             if self.learners[index].stage == Stage::CaughtUp {
                 self.send_up_to_date(now_ms, shared, index);

@@ -31,6 +31,7 @@ fn mixed_leader() -> Server {
             summary: Some(HistorySummary::default()),
             supports_cumulative_commits: true,
             supports_digest_polls: false,
+            supports_session_key: false,
             ..LearnerInfo::decode(info(kind, link as i64, 3).data.as_deref())
         };
         server.handle(Input::LinkDown { link: LinkId(link) });
