@@ -160,7 +160,7 @@ impl Client {
             index,
             servers,
             seed,
-            machine: machine(0, servers, seed, SessionId::NONE, 1, can_be_read_only),
+            machine: machine(0, servers, seed, (SessionId::NONE, [0; 16]), 1, can_be_read_only),
             connection: ConnectionState::Down,
             session: SessionId::NONE,
             readable: true,
@@ -278,6 +278,11 @@ impl Client {
     /// Returns the timeout of its session.
     pub(crate) fn timeout_ms(&self) -> u64 {
         self.machine.session_timeout_ms() as u64
+    }
+
+    /// Returns the last password that it has received.
+    pub(crate) fn password(&self) -> [u8; 16] {
+        *self.machine.password()
     }
 
     /// Ends the client program without closing the session, and starts another one.
@@ -528,7 +533,7 @@ impl Client {
             now_ms,
             self.servers,
             self.seed,
-            self.session,
+            (self.session, self.password()),
             self.next_xid,
             self.can_be_read_only,
         );
@@ -539,7 +544,7 @@ fn machine(
     now_ms: u64,
     servers: usize,
     seed: u64,
-    session: SessionId,
+    (session, password): (SessionId, [u8; 16]),
     first_xid: i32,
     can_be_read_only: bool,
 ) -> Machine {
@@ -556,7 +561,7 @@ fn machine(
     let mut options = Options::new(hosts, Chroot::default(), timeout_ms as i32, seed);
     if session != SessionId::NONE {
         options.session = session;
-        options.password = session.password();
+        options.password = password;
     }
     options.first_xid = first_xid;
     options.can_be_read_only = can_be_read_only;

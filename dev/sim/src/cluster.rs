@@ -16,10 +16,12 @@ mod latency;
 mod lifecycle;
 mod network;
 mod observer_restarts;
+mod passwords;
 mod quiet_phase;
 mod recovery;
 mod reloads;
 mod report;
+mod rollbacks;
 mod scaling;
 mod send_queue;
 mod sessions;
@@ -36,7 +38,9 @@ use self::clients::Socket;
 use self::data_loss::DataLoss;
 use self::disconnects::{DisconnectReason, LeaderContact};
 use self::latency::{InTransit, Latency};
+use self::passwords::PasswordChecker;
 use self::reloads::Reload;
+use self::rollbacks::Rollbacks;
 use self::send_queue::SendQueue;
 use self::stuck_requests::StuckRequests;
 use crate::client::{Client, ClientEvent, ConnectionState};
@@ -46,7 +50,7 @@ use crate::config_files::ConfigFiles;
 use crate::faults::{ClusterFaults, CrashPoint, FaultKind};
 use crate::layout;
 use crate::lease_checker::{LeaseChecker, RequestTiming};
-use crate::member::{Event, Member, MemberOptions};
+use crate::member::{Event, Member, MemberOptions, Release};
 use crate::mutants;
 use crate::observations::Observations;
 use crate::quorums::{
@@ -106,6 +110,8 @@ pub struct Scenario {
     pub deletes_live_files: bool,
     /// Whether members are reloaded.
     pub reloads: bool,
+    /// Whether members are restarted with `oxkeeper.compatibleWith`, or as an old release.
+    pub rollbacks: bool,
     /// Whether members run under memory pressure and rate limits, with varying numbers of reactors.
     pub overload: bool,
 }
@@ -124,6 +130,7 @@ impl Scenario {
             kills_snapshot_senders,
             deletes_live_files: false,
             reloads: reloads::has_reloads(seed),
+            rollbacks: Rollbacks::applies_to(seed),
             overload: crate::overload::applies_to(seed),
         }
     }
@@ -190,6 +197,8 @@ struct Host {
     has_replaced_files: bool,
     /// The files of Oxkeeper that were taken away while Java is the member.
     java_mode: Option<Vec<(String, Vec<u8>)>>,
+    /// What it runs, unless Java does.
+    release: Release,
     /// A copy of its disk.
     archive: Option<SimDisk>,
     /// Whether Java runs before the next start.
@@ -243,6 +252,7 @@ impl Host {
             is_installing_snapshot: false,
             has_replaced_files: false,
             java_mode: None,
+            release: Release::Current,
             archive: None,
             runs_java_next: false,
             is_isolated_leader: false,
@@ -319,6 +329,8 @@ pub struct Cluster {
     /// The unsent bytes from which a link queues its packets.
     window_bytes: usize,
     lease_checker: LeaseChecker,
+    passwords: PasswordChecker,
+    rollbacks: Rollbacks,
     /// The roles in which each numbered write was sent to a leader, by session and record.
     forwarded: BTreeMap<(i64, Bytes), Vec<u64>>,
     /// The roles that have ended with a leadership transfer.
@@ -384,6 +396,7 @@ impl Cluster {
             self.draw_faults();
             self.isolate_leader();
             self.maybe_reload();
+            self.continue_rollbacks();
             self.step();
             if self.is_inconclusive {
                 break;
@@ -474,6 +487,7 @@ impl Cluster {
         self.continue_stuck_requests();
         self.run_operator_tasks();
         self.continue_data_loss();
+        self.check_passwords();
 
         let host = self.random_host();
         self.exchange_heartbeats(host);
@@ -802,6 +816,7 @@ impl Cluster {
 
     /// Updates the checkers and the host's state with one event of a member.
     fn handle_member_event(&mut self, host: usize, serves: bool, event: Event) {
+        self.note_key_event(host, &event);
         if let Event::Appended(zxid, payload) = &event {
             self.hash_event(zxid.0 as u64 ^ host as u64);
             self.check_session_txn(host, serves, true, payload);

@@ -395,7 +395,7 @@ impl ClusterOracle {
                 state.durable = state.durable.max(through);
                 state.may_return.clear();
             }
-            Event::Resumed(..) => {}
+            Event::Resumed(..) | Event::KeyChanged(_) | Event::KeyWritten(_) => {}
             Event::Abandoned => {
                 let state = &mut self.members[member];
                 if let Some((log, base)) = state.old.take() {

@@ -25,7 +25,7 @@
 //! | processes | crashes, pauses, slow transactions, clock drift and jumps, a model of ZooKeeper taking over |
 //! | network | one-way and two-way partitions, resets, blocked quorum ports, latency, one distant voter, sudden delay, limited bandwidth, the send queue with its overtaking and dropping, a firewall that forgets idle connections |
 //! | clients | delayed requests of moved sessions, connection limits |
-//! | operations | reconfiguration, automatic scaling, server replacement, leadership transfer |
+//! | operations | reconfiguration, automatic scaling, server replacement, leadership transfer, members with `oxkeeper.compatibleWith` or without the session key |
 //!
 //! One simulator run in six includes reloads. One in four uses the ClickHouse extensions, half of
 //! them with servers that sometimes run with the extensions disabled. One in three stresses flow
@@ -47,6 +47,8 @@
 //! - An idle session lasts its timeout, and at most three ticks more unless a lease covers it. With
 //!   leases, a client that pings on time is disconnected before its session expires (invariant
 //!   `disconnect-before-expiry`, checked in `dev/sim/src/lease_checker.rs`).
+//! - Every leader accepts the password of each client, and a thief cannot resume a secret session
+//!   (`dev/sim/src/cluster/passwords.rs`).
 //! - A write is resubmitted after at most one leader failure, and nothing is proposed after a
 //!   leadership transfer has named the successor.
 //! - Every disconnect has a permitted reason (`dev/sim/src/cluster/disconnects.rs`).

@@ -1,7 +1,10 @@
 //! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the
 //! work of its threads split into steps that the simulator calls in any order.
 
+mod passwords;
 mod repair;
+
+pub(crate) use passwords::{Release, TheftOutcome};
 
 use crate::config_files::ConfigFiles;
 use crate::mutants;
@@ -21,7 +24,7 @@ use oxkeeper_ledger::{
     restore_proposed_config, write_config_znode,
 };
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::{EpochStarts, SessionId, Standing, Zxid};
+use oxkeeper_proto::{EpochStarts, KeyRecord, SessionId, Standing, Zxid};
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{
     Core, CoreOptions, Input, LocalSessions, MismatchUpdate, SliceLimits, digest_input,
@@ -80,6 +83,8 @@ pub(crate) struct MemberOptions {
     pub overload: Option<u64>,
     /// Whether some member may have a wrong tree.
     pub expects_mismatches: bool,
+    /// This one differs between members, too.
+    pub release: Release,
 }
 
 impl MemberOptions {
@@ -117,6 +122,7 @@ pub(crate) enum Work {
     Step(DiskStep),
     /// Record a configuration.
     Config(ConfigStep),
+    SessionKey(KeyRecord),
 }
 
 /// An event for the cluster oracle.
@@ -151,6 +157,10 @@ pub(crate) enum Event {
     /// A client has asked for its session, with this timeout in milliseconds. It may have given up
     /// since.
     Resumed(SessionId, i32),
+    /// The member has taken this key record.
+    KeyChanged(KeyRecord),
+    /// It has written a key record; `None` if that has failed.
+    KeyWritten(Option<KeyRecord>),
 }
 
 /// The state of a member that begins to serve.
@@ -219,6 +229,11 @@ pub(crate) struct Member {
     pub repairs: repair::Repairs,
     /// When it records the last committed transaction again.
     next_record_ms: u64,
+    pub release: Release,
+    /// The key record that was on its disk when it started.
+    pub loaded_key: Option<KeyRecord>,
+    /// Whether the last write of the key record has failed.
+    is_key_unsaved: bool,
 }
 
 impl Member {
@@ -319,6 +334,12 @@ impl Member {
         reactors.set_keeper_extensions(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
         core.set_slice_limits(options.slices);
+        let key_options = options.release.key_options(disk, seed);
+        if let Some(key_options) = key_options {
+            // The log thread makes the writes, so that the checker hears of them.
+            core.use_session_key(now, &tree, key_options, |_| false);
+        }
+        let is_key_unsaved = core.peer().session_key() != key_options.and_then(|it| it.stored);
         if let Some(state) = handoff {
             recovery.adopted = reactors.adopt(now, &tree, &mut core, state, recovery.tail.clone());
         }
@@ -358,6 +379,9 @@ impl Member {
             diff_batches: 0,
             repairs: repair::Repairs::default(),
             next_record_ms: now.mono_ms + RECORD_INTERVAL_MS,
+            release: options.release,
+            loaded_key: key_options.and_then(|it| it.stored),
+            is_key_unsaved,
         };
         member.handle(now, Vec::new());
         Ok((member, recovery))
@@ -549,6 +573,7 @@ impl Member {
         if now.mono_ms >= self.next_record_ms {
             self.next_record_ms = now.mono_ms + RECORD_INTERVAL_MS;
             self.repair_files();
+            self.repair_session_key(now);
             self.record_last_commit();
         }
     }
@@ -699,6 +724,10 @@ impl Member {
                 }
                 Work::Config(ConfigStep::Propose(config)) => self.files.propose(&config),
                 Work::Config(ConfigStep::Activate(config)) => self.files.activate(&config),
+                Work::SessionKey(record) => {
+                    self.write_session_key(now, record);
+                    continue;
+                }
                 Work::Step(_) => unreachable!("no step, as seen just now"),
             };
             if let Err(failure) = written {
@@ -976,6 +1005,12 @@ impl Effects for Member {
             ConfigStep::Activate(config) => self.members = (**config).clone(),
         }
         self.work.push_back(Work::Config(step));
+    }
+
+    fn save_session_key(&mut self, record: KeyRecord) {
+        trace!("   {:?} takes {record:?}", self.core.peer().me());
+        self.events.push(Event::KeyChanged(record));
+        self.work.push_back(Work::SessionKey(record));
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {

@@ -13,7 +13,7 @@ use crate::server_parts::{
 };
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, Input, SliceLimits};
 use oxkeeper_replica::execution::apply::{Commit, apply};
@@ -84,6 +84,10 @@ impl Process {
         let reactors = Reactors::new(&schemes, &core_options, false, 1000, None);
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         core.set_slice_limits(slices);
+        let key_options = server_parts::session_key_options(disk, now.wall_ms as u64);
+        core.use_session_key(now, &tree, key_options, |it| {
+            server_parts::save_session_key(disk, it)
+        });
 
         let process = Self {
             reactors,
@@ -294,6 +298,10 @@ impl Effects for Process {
 
     fn config_step(&mut self, step: ConfigStep) {
         unreachable!("a standalone server has no ensemble: {step:?}")
+    }
+
+    fn save_session_key(&mut self, record: KeyRecord) {
+        unreachable!("a standalone server writes its key at startup: {record:?}")
     }
 
     fn serve(&mut self, service: Service) {

@@ -8,17 +8,18 @@ use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_ledger::{
     ReplayOutcome, ReplayTarget, replay_to, set_snapshot_zxid, write_tree_snapshot,
 };
-use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
+use oxkeeper_proto::{KeyRecord, SessionKey, Zxid};
 use oxkeeper_replica::core::{CoreOptions, SliceLimits};
 use oxkeeper_replica::execution::prepare::PrepareOptions;
 use oxkeeper_replica::wire::request::ConnId;
+use oxkeeper_store::disk::Stored;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
-use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store};
+use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store, session_key};
 use oxkeeper_tree::{Tree, TreeOptions, View};
-use oxkeeper_zab::Tail;
+use oxkeeper_zab::{SessionKeyOptions, Tail};
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -222,6 +223,24 @@ pub(crate) fn schemes(skip_acl: bool) -> Arc<Schemes> {
         Schemes::new(&SchemeOptions { skip_acl, ..SchemeOptions::default() })
             .expect("the defaults are good"),
     )
+}
+
+/// Reads the session key like the server. `seed` determines the key for an ensemble without one.
+pub(crate) fn session_key_options(disk: &DiskRef, seed: u64) -> SessionKeyOptions {
+    let mut random = Random::new(seed);
+    let fresh = (SessionKey([(); 32].map(|()| random.bits() as u8)), random.bits() as u8);
+    let (stored, fresh) =
+        match session_key::read(&**disk, &layout::directories(&**disk).snapshots()) {
+            Stored::Valid(record) => (Some(record), Some(fresh)),
+            Stored::Missing | Stored::Corrupt => (None, Some(fresh)),
+            Stored::Unreadable(_) => (None, None),
+        };
+    SessionKeyOptions { stored, fresh, has_compatible_with: false, max_session_ms: 20_000 }
+}
+
+/// Writes the session key, and returns whether that has succeeded.
+pub(crate) fn save_session_key(disk: &DiskRef, record: &KeyRecord) -> bool {
+    session_key::write(disk, &layout::directories(&**disk).snapshots(), record).is_ok()
 }
 
 /// Returns how much a core does at a time. The simulated writes are short, so a quarter of the runs

@@ -188,6 +188,7 @@ impl Cluster {
     }
 
     fn close_connection(&mut self, host: usize, front: usize, slot: u32) {
+        self.finish_theft((host, front, slot), false);
         self.sockets.retain(|socket| !socket.is_at((host, front, slot)));
         let now = self.local_now(host);
         if let Some(member) = self.hosts[host].member.as_mut() {
@@ -616,6 +617,7 @@ impl Cluster {
     }
 
     fn deliver_bytes(&mut self, host: usize, front: usize, slot: u32, bytes: &[u8]) {
+        self.finish_theft((host, front, slot), true);
         let socket = self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)));
         if let Some(socket) = socket {
             socket.last_active_ms = self.now.mono_ms;
@@ -654,6 +656,7 @@ impl Cluster {
 
     fn check_client_event(&mut self, host: usize, index: usize, event: ClientEvent) {
         if let ClientEvent::Session(session) = event {
+            self.passwords.newest_session = Some(session);
             let owners = self.clients.iter().filter(|client| client.session == session).count();
             assert_eq!(
                 owners, 1,

@@ -162,6 +162,11 @@ impl Cluster {
                 (has_failed && *has_large_request, "a link has failed with its large request"),
                 (has_ended && may_upgrade, "the upgrade of its session is undecided"),
                 (member.is_closing(client.session), "its session is being closed"),
+                (
+                    peer.has_retired_secret_passwords()
+                        && client.password() != client.session.password(),
+                    "its secret password is retired",
+                ),
             ];
 
             let found =

@@ -50,13 +50,14 @@ impl Cluster {
                 .members
                 .keys()
                 .all(|sid| has_all(&cluster.hosts[sid.0 as usize - 1]))
+                && cluster.is_protection_settled()
         };
         match self.wait_until(is_equal) {
             WaitOutcome::Done => {}
             WaitOutcome::Inconclusive => return false,
             WaitOutcome::TimedOut => {
                 panic!(
-                    "seed {}: members do not become equal: {}",
+                    "seed {}: members do not become equal, or protect no sessions: {}",
                     self.scenario.seed,
                     self.describe_members()
                 )

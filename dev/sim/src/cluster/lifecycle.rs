@@ -33,6 +33,7 @@ impl Cluster {
             }
         }
 
+        self.passwords.forget_thefts(host);
         self.hosts[host].pending_disk_fault = None;
         self.hosts[host].paused_since_ms = None;
         self.hosts[host].listening_ports.clear();
@@ -122,10 +123,21 @@ impl Cluster {
                 && crate::client::clickhouse::is_enabled_in_process(seed, draw);
             let overload = (self.scenario.overload && !self.is_healing)
                 .then_some(self.scenario.seed ^ now.mono_ms << 8 ^ host as u64);
+            let release = if self.hosts[host].java_mode.is_some() {
+                Release::Old
+            } else {
+                self.hosts[host].release
+            };
             let started = Member::start(
                 &disk,
                 sid_of(host),
-                &MemberOptions { silence_ms, clickhouse_enabled, overload, ..self.options.clone() },
+                &MemberOptions {
+                    silence_ms,
+                    clickhouse_enabled,
+                    overload,
+                    release,
+                    ..self.options.clone()
+                },
                 now,
                 draw,
                 disables_autocreate,
@@ -151,6 +163,7 @@ impl Cluster {
 
                     self.oracle.check_start(host, &recovery);
                     self.hosts[host].member = Some(member);
+                    self.note_loaded_key(host);
                     self.hosts[host].contact.note_start(now.mono_ms, handoff.is_some());
                     if let Some(state) = &handoff {
                         self.finish_reload(host, state, &recovery.adopted);

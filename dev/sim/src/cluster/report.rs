@@ -65,6 +65,11 @@ counters! {
     Evictions 5 "disconnects for memory",
     ThrottledDisconnects 1 "disconnects under rate limits",
 
+    Generations 500 "generations of the session key",
+    DerivedRefused 2_000 "derived passwords of secret sessions: refused",
+    DerivedExpired 20 "derived passwords of secret sessions: expired",
+    DerivedAccepted 100 "derived passwords of secret sessions: accepted",
+
     Reloads 120 "reloads",
     ReloadsWithTail 15 "reloads with unapplied transactions",
     DiffRequests 10 "reloads that asked for a long DIFF",
@@ -117,6 +122,7 @@ counters! {
     ReelectedAfterSplit 0 "excuse: slow recovery, blocked leader after a split vote",
     AvoidedViableLeader 0 "excuse: slow recovery, viable leader avoided",
     LostPromise 0 "excuse: the only copy of a promise is corrupt",
+    RecordLost 0 "excuse: password refused or accepted, a quorum lacks the key record",
     RefusedAfterRestore 0 "excuse: member wiped after a restore",
 }
 

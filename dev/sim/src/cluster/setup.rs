@@ -27,6 +27,7 @@ fn draw_options(
         slices: SliceLimits::DEFAULT,
         overload: None,
         expects_mismatches: false,
+        release: Release::Current,
     };
     if random.one_in(6) {
         options.local_sessions =
@@ -165,6 +166,8 @@ impl Cluster {
             latency,
             window_bytes: send_queue::draw_window_bytes(scenario_seed),
             lease_checker,
+            passwords: PasswordChecker::new(scenario_seed),
+            rollbacks: Rollbacks::new(scenario_seed),
             forwarded: BTreeMap::new(),
             transferred: BTreeSet::new(),
             retransmit_at_ms: None,

@@ -50,6 +50,11 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
             (FaultKind::Kill, 800),
             (FaultKind::Partition, 800),
         ],
+        Mutant::ReleasedBeforeQuorum
+        | Mutant::RangeReopened
+        | Mutant::ReportedKeyIgnored
+        | Mutant::UnknownRangeAccepted => &[(FaultKind::Kill, 4000)],
+        Mutant::UnlistedObserverCloses => &[(FaultKind::Kill, 4000), (FaultKind::Reconfig, 4000)],
         _ => return None,
     };
     for (kind, steps) in rates {
@@ -65,11 +70,20 @@ fn cluster_for(mutant: Mutant, seed: u64) -> Cluster {
         mutant,
         Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseRestarted
     );
+    let rollbacks = matches!(
+        mutant,
+        Mutant::ReleasedBeforeQuorum
+            | Mutant::RangeReopened
+            | Mutant::ReportedKeyIgnored
+            | Mutant::UnknownRangeAccepted
+            | Mutant::UnlistedObserverCloses
+    );
     Cluster::from_scenario(Scenario {
         faults: fault_profile(mutant),
         kills_snapshot_senders,
         deletes_live_files: mutant == Mutant::RepairNotSynced,
         reloads,
+        rollbacks,
         ..Scenario::new(seed)
     })
 }
@@ -214,6 +228,12 @@ mod fault_profiles {
     #[ignore = "long: cargo xtask test runs it"]
     fn invariants_hold_under_partitions_and_slow_disks() {
         assert_profile_passes(Mutant::StaleReportCounts);
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_frequent_rollbacks() {
+        assert_profile_passes(Mutant::RangeReopened);
     }
 
     #[test]
