@@ -3,6 +3,7 @@
 pub mod guide;
 pub mod hadoop_guide;
 pub mod interrupted_election;
+pub mod session_passwords;
 pub mod workload;
 
 use std::path::Path;

@@ -107,6 +107,11 @@ pub fn session_password(id: i64) -> [u8; 16] {
     password
 }
 
+/// Returns whether an id is that of one of Oxkeeper's secret sessions, whose password is not derived.
+pub fn is_secret_session(id: i64) -> bool {
+    (id >> 54) & 0b11 == 0b01
+}
+
 fn wall_clock_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is past 1970");
     i64::try_from(since.as_millis()).expect("fits for ages")

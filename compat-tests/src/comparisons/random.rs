@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use oxkeeper_testkit::{Rng, TIMEOUT};
 
 use crate::clients::connection::{ConnectRequest, ConnectResponse, Connection};
-use crate::clients::mask::{Masks, session_password};
+use crate::clients::mask::Masks;
 use crate::clients::wire::{
     self, Acl, Request, acl, multi_errors, op, op_name, open, render_reply, request,
 };
@@ -378,6 +378,7 @@ struct ServerState {
     names: Masks,
     connections: Vec<Option<Connection>>,
     sessions: Vec<i64>,
+    passwords: Vec<Vec<u8>>,
     /// Sessions opened so far on each connection.
     generation: Vec<u32>,
     next_xid: Vec<i32>,
@@ -400,6 +401,7 @@ impl ServerState {
             names: Masks::new(0),
             connections: (0..CONNECTIONS).map(|_| None).collect(),
             sessions: vec![0; CONNECTIONS],
+            passwords: vec![Vec::new(); CONNECTIONS],
             generation: vec![0; CONNECTIONS],
             next_xid: vec![1; CONNECTIONS],
             streams: vec![Vec::new(); CONNECTIONS],
@@ -474,6 +476,7 @@ impl ServerState {
                 )?;
                 self.generation[connection] += 1;
                 self.sessions[connection] = connected.session;
+                self.passwords[connection] = connected.password;
                 let name = format!("session-{connection}.{}", self.generation[connection]);
                 self.names.name_session(connected.session, &name);
                 if connected.timeout_ms != timeout_ms {
@@ -485,7 +488,7 @@ impl ServerState {
             }
             SerialStep::Resume { connection } => {
                 let session = self.sessions[connection];
-                let password = Some(session_password(session).to_vec());
+                let password = Some(self.passwords[connection].clone());
                 self.connections[connection] = None;
                 let connected = self.connect(
                     connection,
@@ -497,7 +500,7 @@ impl ServerState {
             }
             SerialStep::Expire { connection } => {
                 let session = self.sessions[connection];
-                let password = Some(session_password(session).to_vec());
+                let password = Some(self.passwords[connection].clone());
                 let short = ConnectRequest {
                     session,
                     password,

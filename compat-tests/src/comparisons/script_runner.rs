@@ -9,7 +9,7 @@ use std::time::Duration;
 use oxkeeper_testkit::Wait;
 
 use crate::clients::connection::{ConnectRequest, ConnectResponse, Connection, ReceiveError};
-use crate::clients::mask::{Masks, session_password};
+use crate::clients::mask::{Masks, is_secret_session, session_password};
 use crate::clients::wire::{self, ReplyHeader, Request, hex, op, op_name, render_reply, request};
 use crate::servers::subject::applied_zxid;
 
@@ -46,6 +46,8 @@ pub struct ScriptRunner {
     saved_sessions: BTreeMap<String, (i64, Vec<u8>)>,
     /// Sessions that are not known to have ended, oldest first.
     open_sessions: Vec<i64>,
+    /// The first password of each session.
+    passwords: BTreeMap<i64, Vec<u8>>,
     missing_replies: u32,
 }
 
@@ -68,6 +70,7 @@ impl ScriptRunner {
             after_send: Box::new(|| {}),
             saved_sessions: BTreeMap::new(),
             open_sessions: Vec::new(),
+            passwords: BTreeMap::new(),
             missing_replies: 0,
         };
         script_runner.connect("probe");
@@ -147,8 +150,7 @@ impl ScriptRunner {
                     }
                     self.names.name_session(connected.session, &format!("session-{name}"));
                 }
-                let is_password_valid = connected.password == session_password(connected.session)
-                    && connected.session != 0;
+                let is_password_valid = self.record_password(&connected);
                 self.note(format!(
                     "< {name} connected protocol {} timeout {} session {} password {} rest {}",
                     connected.protocol_version,
@@ -168,6 +170,18 @@ impl ScriptRunner {
                 Some(connected)
             }
         }
+    }
+
+    /// Returns whether a response has a session and its right password: the derived one, unless the
+    /// session is secret, and always the same.
+    fn record_password(&mut self, connected: &ConnectResponse) -> bool {
+        let ConnectResponse { session, ref password, .. } = *connected;
+        let first = self.passwords.entry(session).or_insert_with(|| password.clone());
+        let is_derived = *password == session_password(session);
+        session != 0
+            && password == first
+            && password.len() == 16
+            && is_derived != is_secret_session(session)
     }
 
     /// Moves the session of connection `from`, or the one kept under that name, to a new
@@ -227,7 +241,7 @@ impl ScriptRunner {
                 .map(|(name, _)| name.clone());
             let name = holder.unwrap_or_else(|| "finish".to_owned());
             if name == "finish" {
-                let password = Some(session_password(session).to_vec());
+                let password = self.passwords.get(&session).cloned();
                 self.connect_with(
                     "finish",
                     &ConnectRequest { session, password, ..ConnectRequest::default() },

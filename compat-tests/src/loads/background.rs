@@ -1,7 +1,7 @@
-//! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which
-//! write, read and watch while the servers change, and print each reply, error and loss of the
+//! Runs real clients (kazoo, Curator, Go, the official clients for Java and C) in the background,
+//! which write, read and watch while the servers change, and print each reply, error and loss of the
 //! connection. Their programs are `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`,
-//! `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and Curator's
+//! `clients/go/swap/main.go`, `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and Curator's
 //! `Latches.java` and `Mutexes.java` hold locks instead, and print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,7 @@ use crate::clients::c_library::{
 };
 use crate::support::jdk::jdk_command;
 use crate::support::paths::{target_directory, workspace};
+use crate::support::released::run_ok;
 
 /// A client program in a process of its own.
 pub struct BackgroundClient {
@@ -52,8 +53,12 @@ impl BackgroundClient {
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run.
     pub fn kazoo(addresses: &[SocketAddr]) -> BackgroundClient {
+        BackgroundClient::kazoo_below(addresses, "")
+    }
+
+    fn kazoo_below(addresses: &[SocketAddr], root: &str) -> BackgroundClient {
         let mut command = Command::new(prepared("venv/bin/python"));
-        command.arg("-B").arg(sources().join("kazoo/swap.py")).arg(hosts(addresses));
+        command.arg("-B").arg(sources().join("kazoo/swap.py")).arg(hosts(addresses) + root);
         BackgroundClient::run("kazoo", command)
     }
 
@@ -128,8 +133,12 @@ impl BackgroundClient {
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run.
     pub fn java(jars: &str, addresses: &[SocketAddr]) -> BackgroundClient {
+        BackgroundClient::java_below(jars, addresses, "")
+    }
+
+    fn java_below(jars: &str, addresses: &[SocketAddr], root: &str) -> BackgroundClient {
         let mut command = java(jars, "java/src/Events.java");
-        command.arg("Events").arg(hosts(addresses)).arg(format!("/{jars}"));
+        command.arg("Events").arg(hosts(addresses)).arg(format!("{root}/{jars}"));
         BackgroundClient::run(jars, command)
     }
 
@@ -138,13 +147,42 @@ impl BackgroundClient {
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run, or our library is not installed.
     pub fn c(implementation: Implementation, addresses: &[SocketAddr]) -> BackgroundClient {
+        BackgroundClient::c_below(implementation, addresses, "")
+    }
+
+    fn c_below(
+        implementation: Implementation,
+        addresses: &[SocketAddr],
+        root: &str,
+    ) -> BackgroundClient {
         let name = format!("c-{implementation:?}");
         let program = compile("events.c", Threading::Multi, implementation, &[]);
         let mut command = command_with_library(&program.path, Threading::Multi, implementation);
-        command.arg(hosts(addresses)).arg(format!("/{name}"));
+        command.arg(hosts(addresses)).arg(format!("{root}/{name}"));
         let mut client = BackgroundClient::run(&name, command);
         client._program = Some(program);
         client
+    }
+
+    fn go_below(addresses: &[SocketAddr], root: &str) -> BackgroundClient {
+        let program = target_directory().join("clients/go-swap");
+        let mut compile = Command::new("go");
+        compile.args(["build", "-o"]).arg(&program).arg("./swap");
+        run_ok(compile.current_dir(sources().join("go")));
+
+        let mut command = Command::new(program);
+        command.arg(hosts(addresses)).arg(format!("{root}/go"));
+        BackgroundClient::run("go", command)
+    }
+
+    /// Apache's clients for Java and C, kazoo and go-zookeeper. They write below the znode `root`.
+    pub(crate) fn of_each_library(addresses: &[SocketAddr], root: &str) -> Vec<BackgroundClient> {
+        vec![
+            BackgroundClient::java_below("java-3.9", addresses, root),
+            BackgroundClient::c_below(Implementation::Apache, addresses, root),
+            BackgroundClient::kazoo_below(addresses, root),
+            BackgroundClient::go_below(addresses, root),
+        ]
     }
 
     fn run(name: &str, mut command: Command) -> BackgroundClient {
@@ -196,6 +234,13 @@ impl BackgroundClient {
 
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the id of the client's first session.
+    pub(crate) fn session(&self) -> i64 {
+        let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
+        let digits = lines.iter().find_map(|line| line.strip_prefix("session "));
+        i64::from_str_radix(digits.expect("a client that is ready"), 16).expect("a session id")
     }
 
     fn count(&self, is_wanted: impl Fn(&str) -> bool) -> usize {

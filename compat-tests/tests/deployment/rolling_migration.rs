@@ -10,6 +10,9 @@ use oxkeeper_compat_tests::checkers::consistency::{SyncGuarantee, find_violation
 use oxkeeper_compat_tests::clients::client::Client;
 use oxkeeper_compat_tests::clients::connection::ConnectRequest;
 use oxkeeper_compat_tests::clients::wire::request;
+use oxkeeper_compat_tests::drills::session_passwords::{
+    RealClients, configure_compatible_with, leader_last, reload_member, wait_for_status,
+};
 use oxkeeper_compat_tests::loads::background::BackgroundClient;
 use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad, lost_writes_in_tree};
 use oxkeeper_compat_tests::servers::ensemble::{
@@ -192,6 +195,69 @@ cases!(
     migration_and_rollback_lose_no_write_or_session,
     migrate_and_roll_back,
     [java39(Java39), java38(Java38),]
+);
+
+/// Follows the manual through a migration, its last step and a late rollback, beside a trial
+/// observer. Some clients begin under ZooKeeper, and others with secret passwords.
+fn migrate_finish_and_roll_back_late(name: &str, (java, version): (Subject, &str)) {
+    const TRIAL_OBSERVER: usize = 3;
+    let version = Some(version);
+    let mut plan = Plan::new(&[java; 3], &[Subject::Oxkeeper]).line("maxSessionTimeout", "20000");
+    plan.observers_are_shadows = true;
+    let mut ensemble = Ensemble::new(name, &plan);
+    configure_compatible_with(&mut ensemble, TRIAL_OBSERVER, version);
+    ensemble.start_all();
+    let mut clients = vec![RealClients::start(&ensemble, "/early")];
+
+    let replace_all = |ensemble: &mut Ensemble, clients: &mut [RealClients], subject| {
+        for index in leader_last(ensemble) {
+            ensemble.terminate(index);
+            ensemble.replace_binary(index, subject);
+            ensemble.start(index);
+            for clients in &mut *clients {
+                clients.wait_for_writes(&format!("server {} runs {subject}", index + 1));
+            }
+        }
+    };
+    let reload_all = |ensemble: &mut Ensemble, version| {
+        for index in leader_last(ensemble) {
+            configure_compatible_with(ensemble, index, version);
+            reload_member(ensemble, index);
+        }
+    };
+
+    for index in ensemble.voters() {
+        configure_compatible_with(&mut ensemble, index, version);
+    }
+    replace_all(&mut ensemble, &mut clients, Subject::Oxkeeper);
+    let status = wait_for_status(&ensemble, "sessions: not protected: server 1 has oxkeeper.");
+    assert!(status.contains("\nrollback: keeps sessions\n"), "{status}");
+
+    reload_all(&mut ensemble, None);
+    wait_for_status(&ensemble, "sessions: protected");
+    // The trial observer would give its own clients ZooKeeper's password.
+    ensemble.terminate(TRIAL_OBSERVER);
+    clients.push(RealClients::start(&ensemble, "/late"));
+    ensemble.start(TRIAL_OBSERVER);
+    replace_all(&mut ensemble, &mut clients, Subject::Oxkeeper);
+    clients[1].assert_protected(&ensemble);
+
+    reload_all(&mut ensemble, version);
+    wait_for_status(&ensemble, "rollback: keeps sessions");
+    replace_all(&mut ensemble, &mut clients, java);
+    for clients in clients {
+        clients.assert_sessions_kept();
+    }
+}
+
+cases!(
+    clients_keep_their_sessions_through_a_finished_migration_and_a_late_rollback,
+    migrate_finish_and_roll_back_late,
+    [
+        java39((Java39, "3.9")),
+        #[ignore = "part of the release check"]
+        java38((Java38, "3.8")),
+    ]
 );
 
 /// Writes through a server and returns the paths.

@@ -11,10 +11,14 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::checkers::assertions::assert_consistent;
 use oxkeeper_compat_tests::drills::interrupted_election;
+use oxkeeper_compat_tests::drills::session_passwords::{
+    RealClients, configure_compatible_with, leader_last, reload_member, wait_for_status,
+};
 use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::servers::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
+use oxkeeper_compat_tests::servers::reload::Installation;
 use oxkeeper_compat_tests::servers::subject::{
     Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_binary,
 };
@@ -82,6 +86,64 @@ fn upgrade_and_rollback_under_load_lose_no_write() {
 #[ignore = "needs the repository's history, and minutes to build the previous release"]
 fn the_previous_release_loses_nothing_after_a_power_cut_during_an_election() {
     interrupted_election::assert_nothing_is_lost(Subject::Oxkeeper, Some(&previous_binary()));
+}
+
+/// Upgrades by reloads and goes back as the manual says, with an observer behind an observer master.
+/// Some clients begin under the previous release, and others with secret passwords.
+#[test]
+#[ignore = "needs the repository's history, and minutes to build the previous release"]
+fn clients_keep_their_sessions_through_an_upgrade_and_back() {
+    const OBSERVER: usize = 3;
+    let previous = previous_binary();
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[Subject::Oxkeeper])
+        .line("maxSessionTimeout", "20000")
+        .line("observerMasterPort", "2191");
+    let mut ensemble = Ensemble::new("upgrade-sessions", &plan);
+    let installations: Vec<_> =
+        ensemble.members.iter_mut().map(|member| Installation::of(&mut member.server)).collect();
+    for installation in &installations {
+        installation.link(&previous);
+    }
+    ensemble.start_all();
+    let mut clients = vec![RealClients::start(&ensemble, "/early")];
+
+    let order = |ensemble: &Ensemble| [vec![OBSERVER], leader_last(ensemble)].concat();
+    let install = |ensemble: &mut Ensemble, clients: &mut [RealClients], binary: &Path| {
+        for index in order(ensemble) {
+            installations[index].link(binary);
+            reload_member(ensemble, index);
+            for clients in &mut *clients {
+                clients.wait_for_writes(&format!("server {} runs {}", index + 1, binary.display()));
+            }
+        }
+    };
+    // A reload keeps connections, so only a restart makes clients present their passwords.
+    let restart_all = |ensemble: &mut Ensemble, clients: &mut [RealClients]| {
+        for index in order(ensemble) {
+            ensemble.terminate(index);
+            ensemble.start(index);
+            for clients in &mut *clients {
+                clients.wait_for_writes(&format!("server {} has restarted", index + 1));
+            }
+        }
+    };
+
+    install(&mut ensemble, &mut clients, &oxkeeper_binary());
+    wait_for_status(&ensemble, "sessions: protected");
+    clients.push(RealClients::start(&ensemble, "/late"));
+    restart_all(&mut ensemble, &mut clients);
+    clients[1].assert_protected(&ensemble);
+
+    for index in order(&ensemble) {
+        configure_compatible_with(&mut ensemble, index, Some("3.9"));
+        reload_member(&mut ensemble, index);
+    }
+    wait_for_status(&ensemble, "rollback: keeps sessions");
+    install(&mut ensemble, &mut clients, &previous);
+    restart_all(&mut ensemble, &mut clients);
+    for clients in clients {
+        clients.assert_sessions_kept();
+    }
 }
 
 /// An ensemble under load, and a client that does nothing but hold an ephemeral znode.

@@ -6,7 +6,6 @@ use std::fs;
 use std::path::Path;
 
 use oxkeeper_compat_tests::clients::connection::ConnectRequest;
-use oxkeeper_compat_tests::clients::mask::session_password;
 use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, multi_errors, op, open, request};
 use oxkeeper_compat_tests::comparisons::directory::{StartOutcome, read};
 use oxkeeper_compat_tests::comparisons::script_runner::ScriptRunner;
@@ -389,7 +388,7 @@ fn zookeeper_4306_close_session_with_many_ephemerals_stays_readable() {
             // The session resumes with a short timeout and then stays silent, until the server
             // closes the connection.
             let session = client.connections[ending].session;
-            let password = Some(session_password(session).to_vec());
+            let password = Some(client.connections[ending].password.clone());
             client.disconnect(ending);
             client.connect_with(
                 ending,

@@ -266,18 +266,21 @@ fn start_with_trace_log(options: &Options) -> Server {
     Server::start(Subject::Oxkeeper, &options)
 }
 
-/// Without a CVE number: a session's password is derived from its id by a public rule, so that
-/// sessions can move between servers. Ours must accept what Java accepts and nothing else
-/// (docs/operate/security.md).
+/// Without a CVE number: ZooKeeper derives a session's password from its id by a public rule. Ours
+/// accepts only the password that it has issued (docs/operate/security.md).
 fn resume_with_passwords(_case: &str, subject: Subject) {
     let server = Server::start(subject, &Options::test_defaults());
     let mut victim = Connection::open(server.address()).expect("a socket");
     victim.send(&ConnectRequest::default().frame());
-    let session = ConnectResponse::parse(&victim.receive(TIMEOUT).expect("a response"))
-        .expect("readable")
-        .session;
-    let good = session_password(session);
-    let mut flipped = good;
+    let ConnectResponse { session, password: good, .. } =
+        ConnectResponse::parse(&victim.receive(TIMEOUT).expect("a response")).expect("readable");
+
+    let mut thief = Connection::open(server.address()).expect("a socket");
+    let password = Some(session_password(session).to_vec());
+    thief.send(&ConnectRequest { session, password, ..ConnectRequest::default() }.frame());
+    assert_eq!(thief.receive(TIMEOUT).is_ok(), subject != Subject::Oxkeeper, "{subject}");
+
+    let mut flipped = good.clone();
     flipped[7] ^= 1;
     for wrong in
         [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])]
@@ -307,7 +310,7 @@ fn resume_with_passwords(_case: &str, subject: Subject) {
 }
 
 cases!(
-    session_resumes_only_with_the_derived_password,
+    session_resumes_only_with_its_own_password,
     resume_with_passwords,
     [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
 );

@@ -173,9 +173,12 @@ fn resume_session(client: &mut ScriptRunner) {
     client.call("d", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("d");
     client.note("a closed session cannot be taken over");
-    let password = Some(crate::clients::mask::session_password(session).to_vec());
-    client.connect_with("f", &ConnectRequest { session, password, ..ConnectRequest::default() });
-    client.expect_close("f");
+    for password in [password, crate::clients::mask::session_password(session).to_vec()] {
+        let password = Some(password);
+        client
+            .connect_with("f", &ConnectRequest { session, password, ..ConnectRequest::default() });
+        client.expect_close("f");
+    }
     client.connect("g");
     client.remove_tree("g", "/take-over");
 }

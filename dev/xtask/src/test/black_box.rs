@@ -85,8 +85,16 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
         &[CLibrary, Alone],
     ),
     ("deployment::rollback_check", &[&JAVA_3_4, &TLS_TOOLS], &[]),
-    ("deployment::rolling_migration", &[&JAVA_CLIENTS, &KAZOO, &PORCUPINE], &[Sequential]),
-    ("deployment::upgrade", &[&COMPILERS, &PORCUPINE], &[Sequential]),
+    (
+        "deployment::rolling_migration",
+        &[&JAVA_CLIENTS, &KAZOO, &GO, &C_CLIENT, &PORCUPINE],
+        &[Sequential],
+    ),
+    (
+        "deployment::upgrade",
+        &[&COMPILERS, &JAVA_CLIENTS, &KAZOO, &GO, &C_CLIENT, &PORCUPINE],
+        &[Sequential],
+    ),
     ("ensemble::elections", &[&JAVA], &[]),
     ("ensemble::local_sessions", &[&JAVA], &[Sequential]),
     ("ensemble::mixed", &[&JAVA, &PORCUPINE], &[Sequential]),

@@ -69,8 +69,8 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     // One case compiles 0.2.0, which would starve the servers of the others.
     ("deployment::reload", 2, 6, 1),
     ("deployment::rollback_check", 2, 5, 2),
-    ("deployment::rolling_migration", 2, 1, 2),
-    ("deployment::upgrade", 2, 2, 1),
+    ("deployment::rolling_migration", 2, 2, 2),
+    ("deployment::upgrade", 2, 3, 1),
     ("ensemble::local_sessions", 1, 1, 2),
     ("ensemble::mixed", 1, 10, 2),
     ("ensemble::quorum_options", 1, 2, 2),
