@@ -402,6 +402,15 @@ fn probing_for_free_space_does_not_change_the_log() {
 }
 
 #[test]
+fn the_reserve_file_leaves_room_for_the_first_write() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });
+    disk.set_capacity(Some(disk.used_bytes() + (1 << 20)));
+    assert!(!log.create_reserve().unwrap());
+    log.append(&[payload(1, b"x")]).unwrap();
+}
+
+#[test]
 fn deleting_the_reserve_file_frees_space() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });

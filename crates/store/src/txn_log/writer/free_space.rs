@@ -1,6 +1,6 @@
 //! What the log does about a full disk: it tests for free space, and keeps a reserve file.
 
-use super::TxnLog;
+use super::{FIRST_CHUNK_BYTES, TxnLog};
 use crate::disk::{DiskFile, OpenMode, is_missing, is_no_space, is_temporary};
 use crate::format::log::PIECE_BYTES;
 use crate::names;
@@ -36,7 +36,7 @@ impl TxnLog {
 
     /// Creates the reserve file if there is none. It occupies space that can be freed when the disk
     /// is full. Call this at startup, and when a full disk has space again. Returns false if there
-    /// is not enough space for the file.
+    /// is not enough space for both the file and the start of a log.
     pub fn create_reserve(&mut self) -> io::Result<bool> {
         if self.has_reserve || self.options.reserve_bytes == 0 {
             return Ok(true);
@@ -49,8 +49,12 @@ impl TxnLog {
             return Ok(true);
         }
 
-        let file = self.disk.open(&path, OpenMode::Create);
-        match file.and_then(|file| write_zeros(&*file, 0, self.options.reserve_bytes)) {
+        // The reserve must not take the space that the first write needs.
+        let written = self.disk.open(&path, OpenMode::Create).and_then(|file| {
+            write_zeros(&*file, 0, self.options.reserve_bytes + FIRST_CHUNK_BYTES)?;
+            file.set_size(self.options.reserve_bytes)
+        });
+        match written {
             Ok(()) => self.has_reserve = true,
             Err(error) => {
                 let _ = self.disk.remove(&path);
