@@ -7,8 +7,10 @@
 //! has not arrived, plaintext that did not fit into the caller's buffer, and ciphertext that the
 //! socket has not accepted yet.
 
+use crate::fields::{put_bytes, put_length, take_bytes, take_flag, take_length};
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::sync::Arc;
 
 /// The longest record: a header, 16 KiB of data, padding and the authentication tag.
 const MAX_RECORD_BYTES: usize = 5 + 16_384 + 2048;
@@ -25,7 +27,8 @@ pub trait RecordLayer: Send {
     /// beginning of `bytes`.
     ///
     /// # Errors
-    /// The peer has violated the protocol. The connection must be closed.
+    /// The peer has violated the protocol, or, with `ErrorKind::Unsupported`, has changed to a key
+    /// that an imported layer cannot derive. The connection must be closed.
     fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted>;
 
     /// Encrypts `data`, and appends the resulting TLS records to `records`.
@@ -36,6 +39,12 @@ pub trait RecordLayer: Send {
 
     /// Appends a `close_notify` alert.
     fn seal_close_notify(&mut self, records: &mut Vec<u8>);
+
+    /// Returns the peer's certificates, leaf first, each as a byte string of [`crate::fields`].
+    fn peer_chain(&self) -> &Arc<[u8]>;
+
+    /// Appends the state from which another process can continue. It includes the keys.
+    fn export(&self, out: &mut Vec<u8>);
 }
 
 /// The result of [`RecordLayer::open`], which describes the buffer after the call.
@@ -51,7 +60,7 @@ pub struct Decrypted {
 }
 
 /// The record layer and the buffers of one encrypted connection.
-pub(crate) struct Encrypted {
+pub struct Encrypted {
     record_layer: Box<dyn RecordLayer>,
     /// The received ciphertext of a record whose end has not arrived yet.
     incomplete: Vec<u8>,
@@ -91,6 +100,54 @@ impl Encrypted {
             pending_plaintext: 0,
             has_ended: false,
         }
+    }
+
+    /// Returns [`RecordLayer::peer_chain`].
+    pub fn peer_chain(&self) -> &Arc<[u8]> {
+        self.record_layer.peer_chain()
+    }
+
+    /// Appends the state of the record layer, with its keys, and then the buffers. Unsent records
+    /// stay encrypted, because their sequence numbers are used up.
+    pub fn export(&self, out: &mut Vec<u8>) {
+        // No `..`, so that the compiler flags a new field.
+        let Self {
+            record_layer,
+            incomplete,
+            unread_plaintext,
+            sealed,
+            sent,
+            pending_plaintext,
+            has_ended,
+        } = self;
+
+        record_layer.export(out);
+        put_bytes(out, incomplete);
+        put_bytes(out, unread_plaintext);
+        put_bytes(out, &sealed[*sent..]);
+        put_length(out, *pending_plaintext);
+        out.push((*has_ended).into());
+    }
+
+    /// Continues an exported connection. `input` is what follows the state of the record layer.
+    /// Returns `None` if it is corrupt.
+    pub fn import(record_layer: Box<dyn RecordLayer>, mut input: &[u8]) -> Option<Self> {
+        let incomplete = take_bytes(&mut input).filter(|bytes| bytes.len() < MAX_RECORD_BYTES)?;
+        let imported = Self {
+            record_layer,
+            incomplete: incomplete.to_vec(),
+            unread_plaintext: take_bytes(&mut input)?.to_vec(),
+            sealed: take_bytes(&mut input)?.to_vec(),
+            sent: 0,
+            pending_plaintext: take_length(&mut input)?,
+            has_ended: take_flag(&mut input)?,
+        };
+        input.is_empty().then_some(imported)
+    }
+
+    /// Returns how many of the caller's unsent bytes are already encrypted.
+    pub fn pending_plaintext(&self) -> usize {
+        self.pending_plaintext
     }
 
     /// Whether the next read would return buffered plaintext or end of file. No poll event
@@ -240,10 +297,10 @@ impl Encrypted {
         Ok(count)
     }
 
-    /// Tries once to send `close_notify`, without blocking. Does nothing while earlier ciphertext
-    /// is unsent.
-    pub(crate) fn end(&mut self, socket: &mut impl Write) {
-        if self.sealed.is_empty() {
+    /// Tries once to send `close_notify`, without blocking. Does nothing while a write is in
+    /// progress.
+    pub fn end(&mut self, socket: &mut impl Write) {
+        if self.pending_plaintext == 0 {
             self.record_layer.seal_close_notify(&mut self.sealed);
             // An error is ignored, because the peer also sees that the TCP connection is closed.
             let _ = self.send(socket);
@@ -286,7 +343,10 @@ mod tests {
     use super::*;
 
     /// Puts a `|` behind the data of each record.
-    struct DelimitedRecords;
+    #[derive(Default)]
+    struct DelimitedRecords {
+        peer_chain: Arc<[u8]>,
+    }
 
     impl RecordLayer for DelimitedRecords {
         fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Decrypted> {
@@ -301,19 +361,49 @@ mod tests {
         }
 
         fn seal_close_notify(&mut self, _records: &mut Vec<u8>) {}
+
+        fn peer_chain(&self) -> &Arc<[u8]> {
+            &self.peer_chain
+        }
+
+        fn export(&self, _out: &mut Vec<u8>) {}
     }
 
     #[test]
     fn vectored_writes_fill_tls_records_and_buffer_only_unsent_bytes() {
         let parts = [vec![1; 24], vec![2; 40_000], vec![3; 68], vec![4; 9_100]];
         let slices = parts.each_ref().map(|part| IoSlice::new(part));
-        let mut encrypted = Encrypted::new(Box::new(DelimitedRecords), Vec::new(), Vec::new());
+        let mut encrypted =
+            Encrypted::new(Box::<DelimitedRecords>::default(), Vec::new(), Vec::new());
         let mut sent = vec![0; 49_000];
         assert!(encrypted.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
         assert_eq!((encrypted.sealed_bytes(), encrypted.sealed.capacity()), (196, 196));
         assert_eq!(encrypted.write(&mut sent, &slices[..1]).expect("there is room"), 49_192);
         let mut expected = Vec::new();
-        DelimitedRecords.seal(&parts.concat(), &mut expected).expect("it cannot fail");
+        DelimitedRecords::default().seal(&parts.concat(), &mut expected).expect("it cannot fail");
         assert!(sent == expected);
+    }
+
+    #[test]
+    fn imported_layer_continues_a_blocked_write_without_encrypting_it_again() {
+        let layer = Box::<DelimitedRecords>::default;
+        let mut original = Encrypted::new(layer(), b"unread".to_vec(), b"partial".to_vec());
+        let slices = [IoSlice::new(b"response")];
+        let mut sent = vec![0; 3];
+        assert!(original.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
+        assert!(original.write(&mut &mut [0; 2][..], &slices).is_err(), "it is full again");
+        sent.extend_from_slice(b"po");
+
+        let mut state = Vec::new();
+        original.export(&mut state);
+        let mut imported = Encrypted::import(layer(), &state).expect("a valid state");
+        assert_eq!(imported.write(&mut sent, &slices).expect("there is room"), 8);
+        assert_eq!(sent, b"response|");
+        assert_eq!(imported.unread_plaintext, b"unread");
+        assert_eq!(imported.incomplete, b"partial");
+
+        for length in 0..state.len() {
+            assert!(Encrypted::import(layer(), &state[..length]).is_none(), "{length}");
+        }
     }
 }

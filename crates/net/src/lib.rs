@@ -5,6 +5,7 @@
 
 mod descriptors;
 mod encrypted;
+pub mod fields;
 mod limits;
 mod listener;
 mod lookup;
@@ -14,7 +15,7 @@ mod stream;
 mod write;
 
 pub use descriptors::{DescriptorHeadroom, peek, reserve_descriptors, shutdown_read};
-pub use encrypted::{Decrypted, RecordLayer};
+pub use encrypted::{Decrypted, Encrypted, RecordLayer};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{
     Listener, bind_ipv6_loopback, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection,

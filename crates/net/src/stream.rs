@@ -76,9 +76,20 @@ impl Stream {
         received: Vec<u8>,
         incomplete: Vec<u8>,
     ) -> Self {
-        Self {
-            stage: Stage::Encrypted(Box::new(Encrypted::new(record_layer, received, incomplete))),
-            ..self
+        self.with_encryption(Box::new(Encrypted::new(record_layer, received, incomplete)))
+    }
+
+    /// Continues the TLS session of an inherited socket.
+    #[must_use]
+    pub fn with_encryption(self, encrypted: Box<Encrypted>) -> Self {
+        Self { stage: Stage::Encrypted(encrypted), ..self }
+    }
+
+    /// Returns the TLS layer, if the connection is encrypted.
+    pub fn encryption(&self) -> Option<&Encrypted> {
+        match &self.stage {
+            Stage::Plain => None,
+            Stage::Encrypted(encrypted) => Some(encrypted),
         }
     }
 

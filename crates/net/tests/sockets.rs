@@ -8,6 +8,7 @@ use oxkeeper_net::{
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
 use std::time::Duration;
 
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
@@ -443,7 +444,10 @@ fn a_parked_thread_is_woken() {
 
 /// Records of up to 1000 bytes behind their length, with each bit inverted. Data that begin with 9
 /// end the stream.
-struct InvertedRecords;
+#[derive(Default)]
+struct InvertedRecords {
+    peer_chain: Arc<[u8]>,
+}
 
 impl RecordLayer for InvertedRecords {
     fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Decrypted> {
@@ -479,6 +483,12 @@ impl RecordLayer for InvertedRecords {
     fn seal_close_notify(&mut self, records: &mut Vec<u8>) {
         self.seal(&[9], records).unwrap();
     }
+
+    fn peer_chain(&self) -> &Arc<[u8]> {
+        &self.peer_chain
+    }
+
+    fn export(&self, _out: &mut Vec<u8>) {}
 }
 
 #[test]
@@ -492,9 +502,12 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     // record.
     let first = framed(&[b"first", b"second"]);
     let mut rest = Vec::new();
-    InvertedRecords.seal(&first[12..], &mut rest).unwrap();
-    pair.local =
-        local.into_encrypted(Box::new(InvertedRecords), first[..12].to_vec(), rest[..1].to_vec());
+    InvertedRecords::default().seal(&first[12..], &mut rest).unwrap();
+    pair.local = local.into_encrypted(
+        Box::<InvertedRecords>::default(),
+        first[..12].to_vec(),
+        rest[..1].to_vec(),
+    );
     pair.remote.write_all(&rest[1..]).unwrap();
     assert_eq!(pair.input.read_prefix(&mut pair.local, 4).unwrap(), Prefix::Ready);
     pair.read(2, |_| Continue(()));
@@ -502,7 +515,7 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     // More than one buffer, so that records are cut everywhere.
     let large = vec![7; 300_000];
     let mut records = Vec::new();
-    InvertedRecords.seal(&framed(&[&large, b"small"]), &mut records).unwrap();
+    InvertedRecords::default().seal(&framed(&[&large, b"small"]), &mut records).unwrap();
     let mut remote = pair.remote.try_clone().unwrap();
     let writer = std::thread::spawn(move || {
         records.chunks(7777).for_each(|piece| remote.write_all(piece).unwrap())
@@ -526,14 +539,14 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     }
     pair.local.shutdown_write().unwrap();
     let mut records = reader.join().unwrap();
-    let opened = InvertedRecords.open(&mut records).unwrap();
+    let opened = InvertedRecords::default().open(&mut records).unwrap();
     assert!(
         opened == Decrypted { data: sent.len() + 1, incomplete: 0, has_ended: true }
             && records.starts_with(&sent)
     );
     // The peer's farewell is the end of the stream, though the socket stays open.
     let mut end = Vec::new();
-    InvertedRecords.seal_close_notify(&mut end);
+    InvertedRecords::default().seal_close_notify(&mut end);
     pair.remote.write_all(&end).unwrap();
     pair.wait();
     let mut buffer = [0; 10];

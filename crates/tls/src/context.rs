@@ -5,6 +5,7 @@
 //! configuration. Established connections are not affected. To *dial* is to open an outgoing
 //! connection, and a *remark* is a warning for the log.
 
+use crate::client_policy::ClientPolicy;
 use crate::configurations::Configurations;
 use crate::error::OptionError;
 use crate::hostnames::{ExpectedHosts, HostnameMismatch, Peer, RejectedMembers, matches_member};
@@ -292,6 +293,11 @@ impl Context {
         let configs = current.configurations.server.clone().expect("a context for accepting");
         let validator = current.validators[Role::Client as usize].clone();
         self.expect_names(Session::accept(configs, validator, mode), Role::Client, names)
+    }
+
+    /// Returns the rules by which this context now accepts clients.
+    pub fn client_policy(&self) -> ClientPolicy<'_> {
+        ClientPolicy::new(&self.options, self.current().validators[Role::Client as usize].clone())
     }
 
     /// A session for a connection that was dialled.

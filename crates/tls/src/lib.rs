@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod client_policy;
 mod configurations;
 mod context;
 mod detect;
@@ -33,6 +34,7 @@ mod suites;
 mod trust;
 mod verify;
 
+pub use client_policy::ClientPolicy;
 pub use context::{Context, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
@@ -42,7 +44,7 @@ pub use options::{ClientAuth, Family, Options};
 pub use oxkeeper_keystore::Certificate;
 pub use problem::{Problem, RejectedCertificate};
 pub use random::random;
-pub use records::Records;
+pub use records::{HANDOFF_FORMAT, Records};
 pub use revocation::decode_revocation_lists;
 pub use self_check::Chains;
 pub use session::{Established, Phase, PortMode, Session, SessionError};

@@ -1,28 +1,28 @@
 //! The TLS record layer after the handshake, which encrypts and decrypts in the caller's buffers.
 //!
-//! rustls derives and updates the keys, and its provider's ciphers do the work. Using its record
-//! layer too would copy each record twice and need more memory per idle connection.
+//! rustls derives and updates the keys, and AWS-LC encrypts. Using the record layer of rustls too
+//! would copy each record twice, need more memory per idle connection, and not survive a reload.
 //! `docs/internals/tls.md` has the measurements and the rules that this file follows.
 
+mod cipher;
+mod handoff;
+
+pub use handoff::HANDOFF_FORMAT;
+
 use crate::session::SessionError;
+use cipher::{Cipher, HEADER_BYTES, MAX_DATA};
 use oxkeeper_net::{Decrypted, RecordLayer};
 use rustls::client::ClientConnectionData;
-use rustls::crypto::cipher::{
-    InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage,
-};
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
 use rustls::{
     AlertDescription, ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets,
-    PeerMisbehaved, ProtocolVersion,
+    InvalidMessage, PeerMisbehaved, SupportedCipherSuite,
 };
-use rustls::{InvalidMessage, SupportedCipherSuite};
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
 
-/// The length of a record header: content type (1 byte), version (2) and length (2).
-const HEADER_BYTES: usize = 5;
-/// The maximum plaintext length of a record.
-const MAX_DATA: usize = 16_384;
 /// The maximum length of a record without its header. TLS 1.2 allows more than 1.3.
 const MAX_BODY: usize = MAX_DATA + 2048;
 /// The limit on consecutive records without application data, as in OpenSSL. Without a limit, a
@@ -39,12 +39,12 @@ const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
 
 /// The key schedule of rustls, which derives the next traffic keys for a TLS 1.3 `KeyUpdate`.
-pub(crate) enum Keys {
+pub(crate) enum KeySchedule {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
 }
 
-impl Keys {
+impl KeySchedule {
     fn suite(&self) -> SupportedCipherSuite {
         match self {
             Self::Server(keys) => keys.negotiated_cipher_suite(),
@@ -69,13 +69,11 @@ impl Keys {
 
 /// The record layer of one connection. It is the [`RecordLayer`] of a stream.
 pub struct Records {
-    keys: Keys,
-    decrypter: Box<dyn MessageDecrypter>,
-    encrypter: Box<dyn MessageEncrypter>,
-    /// The sequence number of the next record to decrypt.
-    received: u64,
-    /// The sequence number of the next record to encrypt.
-    sent: u64,
+    suite: SupportedCipherSuite,
+    /// `None` if the keys cannot be updated: in TLS 1.2, and after an import.
+    key_schedule: Option<Box<KeySchedule>>,
+    receiving: Cipher,
+    sending: Cipher,
     /// The number of plaintext bytes that the current key has encrypted.
     sealed_bytes: u64,
     /// The number of consecutive records that had no application data.
@@ -87,6 +85,8 @@ pub struct Records {
     owes_key_update: bool,
     /// Tracks the outgoing frames, if each must begin a new record.
     frames: Option<Frames>,
+    /// The peer's certificates, which a reload of the server validates again.
+    peer_chain: Arc<[u8]>,
 }
 
 /// Finds the boundaries of ZooKeeper frames in the outgoing bytes. Each frame begins with a 4-byte
@@ -124,37 +124,24 @@ impl Frames {
 }
 
 impl Records {
-    pub(crate) fn new(secrets: ExtractedSecrets, keys: Keys) -> Self {
-        let suite = keys.suite();
-        let (received, rx) = secrets.rx;
-        let (sent, tx) = secrets.tx;
-
-        let mut encrypter = encrypter(suite, tx);
-        if sent > 0 {
-            // AWS-LC refuses nonces that do not increase. It computes a record's sequence number by
-            // assuming that the first nonce that it sees belongs to record 0. rustls has already
-            // sent record 0, so the new cipher would compute wrong numbers and refuse a later
-            // record. Encrypting an empty record 0 makes the assumption true. The result must never
-            // be sent, because its nonce has been used before. An error can be ignored here: a
-            // later record then fails too, which closes the connection.
-            let typ = ContentType::ApplicationData;
-            let version = ProtocolVersion::TLSv1_2;
-            let payload = OutboundChunks::new_empty();
-            let _ = encrypter.encrypt(OutboundPlainMessage { typ, version, payload }, 0);
-        }
-
-        Self {
-            decrypter: decrypter(suite, rx),
-            encrypter,
-            keys,
-            received,
-            sent,
+    pub(crate) fn new(
+        secrets: ExtractedSecrets,
+        key_schedule: KeySchedule,
+        peer_chain: Arc<[u8]>,
+    ) -> Result<Self, Error> {
+        let suite = key_schedule.suite();
+        Ok(Self {
+            suite,
+            key_schedule: suite.tls13().map(|_| Box::new(key_schedule)),
+            receiving: Cipher::from_secrets(suite, secrets.rx)?,
+            sending: Cipher::from_secrets(suite, secrets.tx)?,
             sealed_bytes: 0,
             empty_records: 0,
             ticket_bytes: 0,
             owes_key_update: false,
             frames: None,
-        }
+            peer_chain,
+        })
     }
 
     /// Starts a new record for each outgoing frame. ZooKeeper's C client reads one frame each time
@@ -166,33 +153,20 @@ impl Records {
         self
     }
 
+    pub(crate) fn suite(&self) -> SupportedCipherSuite {
+        self.suite
+    }
+
     fn is_tls13(&self) -> bool {
-        matches!(self.keys.suite(), SupportedCipherSuite::Tls13(_))
+        self.suite.tls13().is_some()
     }
 
     /// Decrypts one record in place.
     fn open_record(&mut self, record: &mut [u8]) -> Result<Content, Error> {
-        let kind = ContentType::from(record[0]);
-        let version = ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]]));
-        // The TLS 1.3 ciphers authenticate a constant type and version instead of the received
-        // ones. They would not detect a modified header, so it is checked here.
-        if (kind != ContentType::ApplicationData || version != ProtocolVersion::TLSv1_2)
-            && self.is_tls13()
-        {
-            return Err(Error::DecryptError);
-        }
-
-        let body = &mut record[HEADER_BYTES..];
-        let start = body.as_ptr().addr();
-        let message = self
-            .decrypter
-            .decrypt(InboundOpaqueMessage::new(kind, version, body), self.received)?;
-        self.received += 1;
-
-        if message.typ == ContentType::ApplicationData && !message.payload.is_empty() {
+        let (kind, content) = self.receiving.open(record)?;
+        if kind == ContentType::ApplicationData && !content.is_empty() {
             self.empty_records = 0;
-            let offset = HEADER_BYTES + message.payload.as_ptr().addr() - start;
-            return Ok(Content::Data { offset, length: message.payload.len() });
+            return Ok(Content::Data(content));
         }
 
         self.empty_records += 1;
@@ -200,7 +174,7 @@ impl Records {
             return Err(PeerMisbehaved::TooManyEmptyFragments.into());
         }
 
-        match (message.typ, message.payload) {
+        match (kind, &record[content]) {
             (ContentType::ApplicationData, _) => Ok(Content::Nothing),
             // An alert is a level and a description, and description 0 is `close_notify`. TLS 1.2
             // would allow us to ignore other warnings, but they are treated as errors.
@@ -209,38 +183,39 @@ impl Records {
                 Err(Error::AlertReceived(AlertDescription::from(description)))
             }
             (ContentType::Handshake, payload) if self.is_tls13() && !payload.is_empty() => {
-                let payload = payload.to_vec();
-                self.handle_handshake_messages(&payload).map(|()| Content::Nothing)
+                self.handle_handshake_messages(payload)
             }
             // Typically a client that attempts renegotiation.
             _ => Err(Error::InappropriateMessage {
                 expect_types: vec![ContentType::ApplicationData],
-                got_type: message.typ,
+                got_type: kind,
             }),
         }
     }
 
     /// Handles the messages that TLS 1.3 allows after the handshake: `KeyUpdate`, and on a client
     /// `NewSessionTicket`.
-    fn handle_handshake_messages(&mut self, mut payload: &[u8]) -> Result<(), Error> {
+    fn handle_handshake_messages(&mut self, mut payload: &[u8]) -> Result<Content, Error> {
         loop {
             let rest_of_ticket = self.ticket_bytes.min(payload.len());
             self.ticket_bytes -= rest_of_ticket;
             payload = &payload[rest_of_ticket..];
 
             match payload {
-                [] => return Ok(()),
+                [] => return Ok(Content::Nothing),
                 // A `KeyUpdate` has a body of one byte, which is 1 if we must update our key too.
                 // It must end its record, because the next record uses the new key.
                 &[KEY_UPDATE, 0, 0, 1, update_requested @ 0..=1] => {
-                    let (first_sequence_number, secrets) = self.keys.next_for_receiving()?;
-                    self.decrypter = decrypter(self.keys.suite(), secrets);
-                    self.received = first_sequence_number;
+                    let Some(key_schedule) = &mut self.key_schedule else {
+                        return Ok(Content::UnknownKey);
+                    };
+                    self.receiving =
+                        Cipher::from_secrets(self.suite, key_schedule.next_for_receiving()?)?;
                     self.owes_key_update |= update_requested == 1;
-                    return Ok(());
+                    return Ok(Content::Nothing);
                 }
                 &[NEW_SESSION_TICKET, high, middle, low, ref rest @ ..]
-                    if matches!(self.keys, Keys::Client(_)) =>
+                    if matches!(self.key_schedule.as_deref(), Some(KeySchedule::Client(_))) =>
                 {
                     self.ticket_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
                     payload = rest;
@@ -256,31 +231,18 @@ impl Records {
         data: &[u8],
         records: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        // TLS 1.3 has the version of 1.2 on its records.
-        let message = OutboundPlainMessage {
-            typ: kind,
-            version: ProtocolVersion::TLSv1_2,
-            payload: OutboundChunks::Single(data),
-        };
-        let sealed = self.encrypter.encrypt(message, self.sent)?.encode();
-        self.sent += 1;
-        self.sealed_bytes += data.len() as u64;
-
-        // Take over the allocation of the first record instead of copying it.
-        if records.capacity() == 0 {
-            *records = sealed;
-        } else {
-            records.extend_from_slice(&sealed);
-        }
+        self.sending.seal(kind, data, records)?;
+        self.sealed_bytes = self.sealed_bytes.saturating_add(data.len() as u64);
         Ok(())
     }
 
     /// Sends a `KeyUpdate` that does not request one from the peer, and switches to the new key.
+    /// Without a key schedule it sends nothing, so that `close_notify` can still use the old key.
     fn replace_key(&mut self, records: &mut Vec<u8>) -> Result<(), Error> {
+        let key_schedule = self.key_schedule.as_mut().ok_or(Error::EncryptError)?;
+        let next = Cipher::from_secrets(self.suite, key_schedule.next_for_sending()?)?;
         self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)?;
-        let (first_sequence_number, secrets) = self.keys.next_for_sending()?;
-        self.encrypter = encrypter(self.keys.suite(), secrets);
-        self.sent = first_sequence_number;
+        self.sending = next;
         self.sealed_bytes = 0;
         self.owes_key_update = false;
         Ok(())
@@ -290,13 +252,12 @@ impl Records {
 /// What a decrypted record contains.
 enum Content {
     /// Application data at this position in the record.
-    Data {
-        offset: usize,
-        length: usize,
-    },
+    Data(Range<usize>),
     Nothing,
     /// The peer's close_notify.
     End,
+    /// A `KeyUpdate` that cannot be followed, because an imported layer has no key schedule.
+    UnknownKey,
 }
 
 impl RecordLayer for Records {
@@ -313,12 +274,13 @@ impl RecordLayer for Records {
             let end = at + HEADER_BYTES + length;
             let Some(record) = bytes.get_mut(at..end) else { break };
             match self.open_record(record).map_err(protocol_error)? {
-                Content::Data { offset, length } => {
-                    bytes.copy_within(at + offset..at + offset + length, data);
-                    data += length;
+                Content::Data(content) => {
+                    bytes.copy_within(at + content.start..at + content.end, data);
+                    data += content.len();
                 }
                 Content::Nothing => {}
                 Content::End => return Ok(Decrypted { data, incomplete: 0, has_ended: true }),
+                Content::UnknownKey => return Err(io::ErrorKind::Unsupported.into()),
             }
             at = end;
         }
@@ -358,49 +320,18 @@ impl RecordLayer for Records {
         // If the alert cannot be encrypted, the peer still sees the TCP connection close.
         let _ = self.seal_record(ContentType::Alert, &CLOSE_NOTIFY, records);
     }
+
+    fn peer_chain(&self) -> &Arc<[u8]> {
+        &self.peer_chain
+    }
+
+    fn export(&self, out: &mut Vec<u8>) {
+        self.export_state(out);
+    }
 }
 
 fn protocol_error(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, SessionError::Protocol(error))
-}
-
-fn encrypter(
-    suite: SupportedCipherSuite,
-    secrets: ConnectionTrafficSecrets,
-) -> Box<dyn MessageEncrypter> {
-    let (key, iv) = key_and_iv(secrets);
-    match suite {
-        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
-        SupportedCipherSuite::Tls12(suite) => {
-            let (fixed, explicit) =
-                iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
-            suite.aead_alg.encrypter(key, fixed, explicit)
-        }
-    }
-}
-
-fn decrypter(
-    suite: SupportedCipherSuite,
-    secrets: ConnectionTrafficSecrets,
-) -> Box<dyn MessageDecrypter> {
-    let (key, iv) = key_and_iv(secrets);
-    match suite {
-        SupportedCipherSuite::Tls13(suite) => suite.aead_alg.decrypter(key, iv),
-        SupportedCipherSuite::Tls12(suite) => suite
-            .aead_alg
-            .decrypter(key, &iv.as_ref()[..suite.aead_alg.key_block_shape().fixed_iv_len]),
-    }
-}
-
-fn key_and_iv(
-    secrets: ConnectionTrafficSecrets,
-) -> (rustls::crypto::cipher::AeadKey, rustls::crypto::cipher::Iv) {
-    match secrets {
-        ConnectionTrafficSecrets::Aes128Gcm { key, iv }
-        | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
-        | ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => (key, iv),
-        _ => unreachable!("the provider has no other ciphers"),
-    }
 }
 
 #[cfg(test)]
@@ -490,6 +421,8 @@ mod tests {
         for cut in [frames.len(), 1000, 7, 3, 1] {
             let (mut sealed, mut ends) = (Vec::new(), Vec::new());
             for part in frames.chunks(cut) {
+                // The position within a frame survives a reload.
+                server = reloaded(server);
                 server.seal(part, &mut sealed).unwrap();
             }
             let (mut at, mut data) = (0, Vec::new());
@@ -523,9 +456,8 @@ mod tests {
         client
             .seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 1], &mut records)
             .unwrap();
-        let (first_sequence_number, secrets) = client.keys.next_for_sending().unwrap();
-        (client.sent, client.encrypter) =
-            (first_sequence_number, encrypter(client.keys.suite(), secrets));
+        let next = client.key_schedule.as_mut().unwrap().next_for_sending().unwrap();
+        client.sending = Cipher::from_secrets(client.suite, next).unwrap();
         assert_eq!(server.open(&mut records).unwrap(), Decrypted::default());
         assert!(server.owes_key_update);
         transfer(&mut server, &mut client, b"answer");
@@ -535,6 +467,47 @@ mod tests {
         let (mut server, _) = pair("TLSv1.2");
         server.sealed_bytes = 2 * KEY_LIFE_BYTES;
         server.seal(b"too much", &mut Vec::new()).unwrap_err();
+    }
+
+    fn reloaded(records: Records) -> Records {
+        let mut state = Vec::new();
+        records.export(&mut state);
+        Records::import(&mut &state[..]).unwrap()
+    }
+
+    #[test]
+    fn usage_limit_continues_after_an_import_and_closes_cleanly() {
+        for (protocol, limit) in [("TLSv1.3", KEY_LIFE_BYTES), ("TLSv1.2", 2 * KEY_LIFE_BYTES)] {
+            let (mut server, mut client) = pair(protocol);
+            server.sealed_bytes = limit - 1;
+            let mut server = reloaded(server);
+            transfer(&mut server, &mut client, b"the last data");
+
+            let mut server = reloaded(server);
+            let mut records = Vec::new();
+            server.seal(b"too much", &mut records).unwrap_err();
+            server.seal_close_notify(&mut records);
+            let closed = Decrypted { has_ended: true, ..Decrypted::default() };
+            assert_eq!(client.open(&mut records).unwrap(), closed);
+        }
+    }
+
+    #[test]
+    fn corrupt_export_is_rejected_or_usable_without_a_panic() {
+        for protocol in ["TLSv1.3", "TLSv1.2"] {
+            let mut state = Vec::new();
+            pair(protocol).0.with_record_per_frame().export(&mut state);
+            for at in 0..state.len() {
+                assert!(Records::import(&mut &state[..at]).is_none(), "{at}");
+
+                let mut corrupt = state.clone();
+                corrupt[at..(at + 8).min(state.len())].fill(0xff);
+                let Some(mut imported) = Records::import(&mut &corrupt[..]) else { continue };
+                let _ = imported.seal(&[0, 0, 0, 1, 7], &mut Vec::new());
+                imported.seal_close_notify(&mut Vec::new());
+                imported.open(&mut [&[23, 3, 3, 0, 40][..], &[0; 40]].concat()).unwrap_err();
+            }
+        }
     }
 
     #[test]

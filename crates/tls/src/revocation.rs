@@ -8,6 +8,7 @@ use crate::lifetime::{CredentialKind, ValidityPeriod};
 use crate::options::Options;
 use crate::refusal::Refusal;
 use crate::trust::{ParsedCertificate, TrustAnchors};
+use aws_lc_rs::digest::{Digest, SHA256, digest};
 use oxkeeper_java_text::bounded;
 use oxkeeper_x509::{Certificate, PublicKey, RevocationList, RevocationReasons};
 use rustls::pki_types::CertificateRevocationListDer;
@@ -29,6 +30,8 @@ const OTHER_SIGNER: &str = "a CRL is not signed by the trusted CA that it names 
 /// The CRLs in the file `revocationList.location`.
 pub(crate) struct Revocations {
     file: PathBuf,
+    /// The SHA-256 of the file's content.
+    pub file_hash: Digest,
     lists: Vec<List>,
 }
 
@@ -123,7 +126,7 @@ impl Revocations {
             }
             lists.push(list);
         }
-        Ok(Some(Arc::new(Self { file, lists })))
+        Ok(Some(Arc::new(Self { file, file_hash: digest(&SHA256, &bytes), lists })))
     }
 
     /// Checks a validated path, from the leaf to the trust anchor, against the CRLs.

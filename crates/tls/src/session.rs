@@ -4,9 +4,10 @@
 use crate::detect::{FirstBytes, first_bytes};
 use crate::hostnames::ExpectedHosts;
 use crate::lifetime::{Date, now};
-use crate::records::{Keys, Records};
+use crate::records::{KeySchedule, Records};
 use crate::trust::ChainValidator;
 use oxkeeper_keystore::Certificate;
+use oxkeeper_net::fields::put_bytes;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
@@ -294,16 +295,23 @@ impl Session {
     /// # Errors
     /// The session is not open.
     pub fn into_records(self) -> Result<Established, SessionError> {
+        let mut peer_chain = Vec::new();
+        for certificate in self.machine.common().peer_certificates().unwrap_or_default() {
+            put_bytes(&mut peer_chain, certificate);
+        }
+
         let (secrets, keys) = match *self.machine {
             Machine::Server(server) => server
                 .dangerous_into_kernel_connection()
-                .map(|(secrets, keys)| (secrets, Keys::Server(keys))),
+                .map(|(secrets, keys)| (secrets, KeySchedule::Server(keys))),
             Machine::Client(client) => client
                 .dangerous_into_kernel_connection()
-                .map(|(secrets, keys)| (secrets, Keys::Client(keys))),
+                .map(|(secrets, keys)| (secrets, KeySchedule::Client(keys))),
         }
         .map_err(SessionError::Protocol)?;
-        Ok(Established { records: Records::new(secrets, keys), incomplete: self.waiting })
+        let records =
+            Records::new(secrets, keys, peer_chain.into()).map_err(SessionError::Protocol)?;
+        Ok(Established { records, incomplete: self.waiting })
     }
 
     /// Returns the memory that buffers incomplete input, in bytes. The peer controls this amount.
@@ -430,10 +438,7 @@ impl Session {
     /// Checks what rustls does not: host names, and the dates of a resumed session's certificate.
     fn check_peer(&mut self) -> Result<(), SessionError> {
         let Some(peer) = self.presented() else { return Ok(()) };
-        // A certificate that is itself in the trust store is accepted regardless of its dates.
-        if !(peer.not_before()..=peer.not_after()).contains(&now())
-            && self.trust.as_ref().is_some_and(|trust| !trust.is_anchor(&peer))
-        {
+        if self.trust.as_ref().is_some_and(|trust| !trust.is_within_dates(&peer, now())) {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
 

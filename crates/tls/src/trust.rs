@@ -179,9 +179,11 @@ impl ChainValidator {
         if usage.digital_signature { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
     }
 
-    /// Whether the certificate itself is in the trust store, which makes its dates irrelevant.
-    pub(crate) fn is_anchor(&self, certificate: &Certificate) -> bool {
-        self.anchors.entry_of(certificate).is_some()
+    /// Whether a certificate's dates allow its use at `now`. They are irrelevant for one that is
+    /// itself in the trust store.
+    pub(crate) fn is_within_dates(&self, certificate: &Certificate, now: i64) -> bool {
+        (certificate.not_before()..=certificate.not_after()).contains(&now)
+            || self.anchors.entry_of(certificate).is_some()
     }
 
     /// Returns the validity periods of the anchors and CRLs. `own` are our own chains, whose

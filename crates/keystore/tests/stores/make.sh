@@ -35,6 +35,10 @@ openssl ec -in client.key -out key-sec1.pem 2>/dev/null
 openssl ec -in client.key -aes256 -passout pass:$PW -out key-traditional.pem 2>/dev/null
 openssl genrsa -traditional -out key-pkcs1.pem 2048 2>/dev/null
 
+# A server certificate for the RSA cipher suites of TLS 1.2.
+openssl req -new -key key-pkcs1.pem -subj "/C=DE/O=Acme/CN=server" |
+    openssl x509 -req -CA ca.pem -CAkey ca.key -days $DAYS -extfile server.ext 2>/dev/null | cat - key-pkcs1.pem > server-rsa.pem
+
 # PKCS12 by OpenSSL: version 3, the form of version 1, without protection, and certificates alone.
 p12() { openssl pkcs12 -export -in client.crt -inkey client.key -certfile ca.pem -name client "$@"; }
 p12 -passout pass:$PW -out openssl3.p12

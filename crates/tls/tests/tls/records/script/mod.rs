@@ -10,11 +10,13 @@ use oxkeeper_tls::{Context, Family, Options, PortMode, Records, Side};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider, kx_group};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
-use rustls::{ClientConfig, ClientConnection, KeyLog, RootCertStore, SupportedCipherSuite};
+use rustls::{
+    ClientConfig, ClientConnection, KeyLog, RootCertStore, SignatureAlgorithm, SupportedCipherSuite,
+};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-pub(super) const SUITE_COUNT: usize = 6;
+pub(super) const SUITE_COUNT: usize = 9;
 static SUITES: [SupportedCipherSuite; SUITE_COUNT] = [
     cipher_suite::TLS13_AES_128_GCM_SHA256,
     cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -22,6 +24,9 @@ static SUITES: [SupportedCipherSuite; SUITE_COUNT] = [
     cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
     cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+    cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+    cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 ];
 const MAX_CONTENT_BYTES: usize = 16_384;
 const MAX_RECORD_BYTES: usize = 5 + MAX_CONTENT_BYTES + 2048;
@@ -36,7 +41,8 @@ pub(super) enum Outcome {
 }
 
 pub(super) struct Fixture {
-    server: Context,
+    ecdsa_server: Context,
+    rsa_server: Context,
     roots: Arc<RootCertStore>,
 }
 
@@ -44,18 +50,24 @@ impl Fixture {
     /// `stores` is the directory of the test certificates, with a final slash.
     pub(super) fn new(stores: &str) -> Self {
         let ca = format!("{stores}ca.pem");
-        let lookup = |name: &str| match name {
-            "ssl.keyStore.location" => Some(format!("{stores}server.pem")),
-            "ssl.trustStore.location" => Some(ca.clone()),
-            "ssl.clientAuth" => Some("none".to_owned()),
-            _ => None,
+        let server = |key_store: &str| {
+            let lookup = |name: &str| match name {
+                "ssl.keyStore.location" => Some(format!("{stores}{key_store}")),
+                "ssl.trustStore.location" => Some(ca.clone()),
+                "ssl.clientAuth" => Some("none".to_owned()),
+                _ => None,
+            };
+            let options = Options::read(Family::Client, &lookup).expect("options");
+            Context::open(options, Side::Server).expect("stores")
         };
-        let options = Options::read(Family::Client, &lookup).expect("options");
-        let server = Context::open(options, Side::Server).expect("stores");
 
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&ca).expect("a PEM file")).expect("a CA");
-        Self { server, roots: Arc::new(roots) }
+        Self {
+            ecdsa_server: server("server.pem"),
+            rsa_server: server("server-rsa.pem"),
+            roots: Arc::new(roots),
+        }
     }
 
     /// The first two bytes select the cipher suite and the server's framing. Steps follow.
@@ -94,7 +106,9 @@ impl Fixture {
 
         let host = "localhost".try_into().expect("a name");
         let mut client = ClientConnection::new(Arc::new(config), host).expect("a client");
-        let mut server = self.server.accept(PortMode::Tls, &[]);
+        let needs_rsa = !suite.usable_for_signature_algorithm(SignatureAlgorithm::ECDSA);
+        let context = if needs_rsa { &self.rsa_server } else { &self.ecdsa_server };
+        let mut server = context.accept(PortMode::Tls, &[]);
         while client.wants_write() {
             let mut request = Vec::new();
             let mut response = Vec::new();
@@ -118,6 +132,7 @@ impl Fixture {
             expected: Outcome::Open,
             empty_records: 0,
             expects_key_update: false,
+            is_reloaded: false,
         }
     }
 }
@@ -165,6 +180,8 @@ struct Connection {
     expected: Outcome,
     empty_records: usize,
     expects_key_update: bool,
+    /// Whether the server has been reloaded, after which it cannot update its keys.
+    is_reloaded: bool,
 }
 
 impl Connection {
@@ -175,7 +192,8 @@ impl Connection {
             90..130 if self.sending.is_tls13() => {
                 self.send(HANDSHAKE, &[KEY_UPDATE, 0, 0, 1, script.byte() & 1], 0);
             }
-            90..215 => {
+            200..215 => self.reload(),
+            90..200 => {
                 self.deliver(1 + script.number());
                 self.receive(&script.data());
             }
@@ -218,12 +236,23 @@ impl Connection {
                 self.expected = Outcome::Closed;
                 self.wire.extend(self.sending.seal(DATA, b"must be ignored", 0));
             }
-            (HANDSHAKE, &[KEY_UPDATE, 0, 0, 1, request @ 0..=1]) if is_tls13 => {
+            (HANDSHAKE, &[KEY_UPDATE, 0, 0, 1, request @ 0..=1])
+                if is_tls13 && !self.is_reloaded =>
+            {
                 self.sending.update_key();
                 self.expects_key_update |= request == 1;
             }
             _ => self.expected = Outcome::Failed,
         }
+    }
+
+    /// Replaces the server's record layer by an import of its export.
+    fn reload(&mut self) {
+        self.deliver(usize::MAX);
+        let mut state = Vec::new();
+        self.server.export(&mut state);
+        self.server = Records::import(&mut &state[..]).expect("a valid export");
+        self.is_reloaded = true;
     }
 
     /// Replays, drops, truncates or corrupts a record.
@@ -279,7 +308,12 @@ impl Connection {
     /// Has the server send data, behind a key update if one was requested.
     fn receive(&mut self, expected_data: &[u8]) {
         let mut records = Vec::new();
-        self.server.seal(expected_data, &mut records).expect("encryption");
+        let sealed = self.server.seal(expected_data, &mut records);
+        if self.expects_key_update && self.is_reloaded {
+            assert!(sealed.is_err() && records.is_empty(), "data follows an unanswered KeyUpdate");
+            return;
+        }
+        sealed.expect("encryption");
 
         let mut rest = &records[..];
         if std::mem::take(&mut self.expects_key_update) {
