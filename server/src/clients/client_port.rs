@@ -116,12 +116,12 @@ impl ClientPort {
     /// same IP address. One address may have at most `handshakes` in progress.
     pub(crate) fn secure(
         listener: Option<Listener>,
-        config: &ServerConfig,
+        limits: Arc<ConnectionLimits>,
         handshakes: usize,
     ) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
-            ..Self::new(listener, connection_limits(config))
+            ..Self::new(listener, limits)
         }
     }
 

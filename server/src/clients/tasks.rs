@@ -53,12 +53,20 @@ pub(crate) enum PortChange {
 /// The stages in which a reload pauses a reactor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReloadStep {
-    /// Stops accepting connections, and closes TLS connections when they are idle.
-    StopAccepting,
+    /// Stops accepting connections.
+    StopAccepting(TlsClients),
     /// Also stops reading, except for SASL exchanges in progress.
-    Quiesce,
+    Quiesce(TlsClients),
     /// Returns to normal operation.
     Resume,
+}
+
+/// What a reload does with TLS connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TlsClients {
+    Keep,
+    /// Closes each when it is idle, because the new binary cannot import it.
+    Close,
 }
 
 /// The kinds of work that a reactor still has in progress, for which a reload waits.
@@ -68,9 +76,9 @@ pub(crate) struct PendingWork {
     pub sasl_steps: bool,
     /// Four-letter commands, and the last output of other connections that are being closed.
     pub four_letter_commands: bool,
-    /// TLS connections that are still served. They cannot survive a reload.
+    /// TLS connections that are still served, under [`TlsClients::Close`].
     pub tls: bool,
-    /// Writes of TLS connections that are not answered yet.
+    /// Writes of those connections that are not answered yet.
     pub tls_writes: bool,
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct Listeners {
     pub secure_failure: Option<SecurePortFailure>,
     /// The connection limits of the plaintext port.
     pub limits: Arc<ConnectionLimits>,
+    /// As in ZooKeeper, the TLS port has limits of its own.
+    pub secure_limits: Arc<ConnectionLimits>,
 }
 
 /// Returns whether there is a plaintext client port. Port 0 normally lets the system choose one. It
@@ -62,7 +64,13 @@ impl Listeners {
             Err(failure) => (secure, Some(failure)),
         };
 
-        Ok(Self { plain, secure, secure_failure, limits: connection_limits(config) })
+        Ok(Self {
+            plain,
+            secure,
+            secure_failure,
+            limits: connection_limits(config),
+            secure_limits: connection_limits(config),
+        })
     }
 
     pub(crate) fn ready_message(&self, is_member: bool) -> String {

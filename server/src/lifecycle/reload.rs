@@ -19,7 +19,9 @@
 //! | `deadlines` | disconnects clients before their sessions can expire |
 //! | `import` | the steps after the exec |
 //! | `ports` | reuse of listening sockets |
+//! | `readmission` | which inherited connections the new configuration admits |
 //! | `revalidation` | revalidation of authenticated connections |
+//! | `tls_export`, `tls_import` | the transfer and revalidation of TLS connections |
 
 mod certificates;
 mod check;
@@ -32,8 +34,11 @@ mod import;
 mod launch_context;
 mod pause;
 mod ports;
+mod readmission;
 mod revalidation;
 mod signal_handling;
+mod tls_export;
+mod tls_import;
 
 pub(crate) use check::check_in_child;
 pub use control_socket::{Outcome, request_reload};

@@ -270,10 +270,9 @@ pub(super) fn start_reactors(
     listeners: Listeners,
     workers: Workers,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
-    let config = &dispatcher.services.config;
-    // As in ZooKeeper, each client port has its own connection limits.
     let max_handshakes = workers.handshakes.as_ref().map(|it| it.max_per_address());
-    let secure = max_handshakes.map(|max| ClientPort::secure(listeners.secure, config, max));
+    let secure = max_handshakes
+        .map(|max| ClientPort::secure(listeners.secure, listeners.secure_limits, max));
     let mut ports =
         Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
 

@@ -319,6 +319,10 @@ impl Reactor {
                 self.report_bad_length(now, front.session(slot), connection.peer, length, limits);
                 return false;
             }
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                report_key_update(front.session(slot), connection.peer);
+                connection.phase = connection.phase.closing_phase();
+            }
             Err(error) => {
                 self.report_read_error(front.session(slot), connection.peer, &error);
                 return false;
@@ -373,6 +377,15 @@ impl Reactor {
             Err(error) => error.kind() == io::ErrorKind::WouldBlock,
         }
     }
+}
+
+#[cold]
+fn report_key_update(session: SessionId, peer: SocketAddr) {
+    info!(
+        "Closing the connection of session {session} from {}: the client has updated its TLS key, \
+         which is not possible after a reload. It can reconnect and keep its session",
+        JavaAddress(peer)
+    );
 }
 
 /// Processes the front's inbox (replies and watch events from other threads) before a connection's

@@ -3,8 +3,8 @@
 //! exec, it adopts the inherited connections.
 
 use super::*;
-use crate::clients::tasks::{PendingWork, ReloadStep};
-use oxkeeper_net::ReadBuffer;
+use crate::clients::tasks::{PendingWork, ReloadStep, TlsClients};
+use oxkeeper_net::{Encrypted, ReadBuffer};
 use oxkeeper_replica::reload;
 use oxkeeper_replica::wire::frame::SharedPart;
 use oxkeeper_tree::Tree;
@@ -17,8 +17,9 @@ pub(crate) struct Socket {
     pub peer: SocketAddr,
     /// When the connection was accepted, on the monotonic clock.
     pub start_ms: u64,
-    /// Whether it can survive a reload: it is plaintext and still reads requests.
+    /// Whether it can survive a reload: it still reads requests.
     pub survives_reload: bool,
+    pub is_encrypted: bool,
     /// Whether this server has begun to close it.
     pub is_closing: bool,
 }
@@ -47,7 +48,7 @@ impl Reactor {
             }
         }
 
-        let is_quiesced = step == ReloadStep::Quiesce;
+        let is_quiesced = matches!(step, ReloadStep::Quiesce(_));
         if self.is_quiesced != is_quiesced {
             self.is_quiesced = is_quiesced;
             front.quiesce(is_quiesced, &mut self.outputs);
@@ -58,24 +59,26 @@ impl Reactor {
             PendingWork { requests: !front.is_quiesced(), ..PendingWork::default() };
         for (slot, connection) in (0..).zip(&mut self.connections) {
             let Some(connection) = connection else { continue };
-            if step == ReloadStep::Resume {
+            let (ReloadStep::StopAccepting(tls_clients) | ReloadStep::Quiesce(tls_clients)) = step
+            else {
                 // Input that was left unread during the reload attempt causes no new poll event.
                 if connection.is_readable {
                     self.ready.enqueue(connection, slot);
                 }
                 continue;
-            }
+            };
 
             let is_authenticating = front.is_authenticating(slot);
             pending_work.sasl_steps |= is_authenticating;
             pending_work.four_letter_commands |=
                 matches!(connection.phase, Phase::FourLetterCommand | Phase::Responding);
-            if !connection.stream.is_encrypted() || !connection.phase.reads_requests() {
+            let must_close = tls_clients == TlsClients::Close && connection.stream.is_encrypted();
+            if !must_close || !connection.phase.reads_requests() {
                 continue;
             }
 
-            // TLS state cannot survive the exec. Close the connection when it has no outstanding or
-            // unread request; once reading has stopped, only outstanding requests count.
+            // Close the connection when it has no outstanding or unread request; once reading has
+            // stopped, only outstanding requests count.
             pending_work.tls = true;
             pending_work.tls_writes |= front.is_in_flight(slot);
             let has_unread = connection.is_readable || !connection.input.is_empty();
@@ -136,13 +139,25 @@ impl Reactor {
             fd: stream.as_fd().as_raw_fd(),
             peer: *peer,
             start_ms: times.start_ms,
-            survives_reload: phase.reads_requests() && !stream.is_encrypted(),
+            survives_reload: phase.reads_requests(),
+            is_encrypted: stream.is_encrypted(),
             is_closing: phase.is_closing(),
         })
     }
 
     pub(crate) fn descriptor(&self, slot: u32) -> Option<BorrowedFd<'_>> {
         Some(self.connections.get(slot as usize)?.as_ref()?.stream.as_fd())
+    }
+
+    /// Returns the TLS layer of a connection, if it has one.
+    pub(crate) fn encryption(&self, slot: u32) -> Option<&Encrypted> {
+        self.connections.get(slot as usize)?.as_ref()?.stream.encryption()
+    }
+
+    /// Returns the certificate chain of each TLS connection.
+    pub(crate) fn peer_chains(&self) -> Vec<Arc<[u8]>> {
+        let layers = self.connections.iter().flatten().filter_map(|it| it.stream.encryption());
+        layers.map(|layer| layer.peer_chain().clone()).collect()
     }
 
     /// Copies the connection's unprocessed input and unsent output into the state for the new

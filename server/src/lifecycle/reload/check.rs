@@ -6,7 +6,7 @@
 //! Both messages are JSON, and later releases may only add fields.
 
 use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
-use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports};
+use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import};
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::ports::{ADMIN, SECURE_CLIENTS};
@@ -81,11 +81,13 @@ fn immutable_settings(config: &ServerConfig) -> Value {
 }
 
 /// What a binary that has passed the check reports about itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Capabilities {
     /// Whether recovery skips the log records that the snapshot already contains. Releases up to
     /// 0.3.0 scan the whole log in which the snapshot ends.
     pub skips_covered_log: bool,
+    /// Its answer about TLS connections, which `tls_export` reads.
+    pub tls: Value,
 }
 
 /// Runs the new binary's check on this input.
@@ -182,7 +184,10 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities
     let reason = || verdict["reason"].as_str().unwrap_or_default().to_owned();
     match verdict["verdict"].as_str().filter(|_| status.is_none_or(|status| status.success())) {
         Some("good") => {
-            return Ok(Capabilities { skips_covered_log: verdict["skips_covered_log"] == true });
+            return Ok(Capabilities {
+                skips_covered_log: verdict["skips_covered_log"] == true,
+                tls: verdict["tls"].clone(),
+            });
         }
         Some("broken") => return Err(CheckFailure::Refusal(Refusal::Broken(reason()))),
         Some(_) => return Err(CheckFailure::Refusal(Refusal::Restart(reason()))),
@@ -207,16 +212,24 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities
 
 /// The child's entry point: reads the input and prints the verdict.
 pub(crate) fn check_in_child(request: Request) {
-    let check_input = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
+    let started = Instant::now();
+    // Parsing from a reader takes a call per byte, which is slow with many certificate chains.
+    let input = io::read_to_string(io::stdin().lock()).unwrap_or_default();
+    let check_input: Value = serde_json::from_str(&input).unwrap_or_default();
+
     let verdict = match validate(request, &check_input) {
-        Ok(()) => json!({"verdict": "good", "skips_covered_log": true}),
+        Ok(config) => {
+            let tls = tls_import::check_chains(&config, &check_input["tls"], started);
+            json!({"verdict": "good", "skips_covered_log": true, "tls": tls})
+        }
         Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
         Err(refusal) => json!({"verdict": "restart", "reason": refusal.to_string()}),
     };
     println!("\n{VERDICT_PREFIX}{verdict}");
 }
 
-fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
+/// Returns the new configuration if this binary could take over with it.
+fn validate(mut request: Request, check_input: &Value) -> Result<ServerConfig, Refusal> {
     request.content = handoff::from_base64(&check_input["content"]);
     let LoadedConfig { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
@@ -229,7 +242,8 @@ fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
     // good advice only if the server can start.
     check_start(&config, check_input).map_err(Refusal::Broken)?;
     check_state_format(check_input)?;
-    check_immutable_settings(&config, check_input)
+    check_immutable_settings(&config, check_input)?;
+    Ok(config)
 }
 
 fn check_state_format(check_input: &Value) -> Result<(), Refusal> {
@@ -357,8 +371,8 @@ mod tests {
     fn reload_requires_the_new_binary_to_pass_its_check_and_exit_cleanly() {
         let (success, crash) = (Some(ExitStatus::from_raw(0)), Some(ExitStatus::from_raw(11)));
         let good = format!("noise\n{VERDICT_PREFIX}{{\"verdict\":\"good\"}}\n");
-        assert_eq!(read_verdict(&good, success), Ok(Capabilities { skips_covered_log: false }));
-        assert_eq!(read_verdict(&good, None), Ok(Capabilities { skips_covered_log: false }));
+        assert_eq!(read_verdict(&good, success), Ok(Capabilities::default()));
+        assert_eq!(read_verdict(&good, None), Ok(Capabilities::default()));
         for (output, status) in
             [(&*good, crash), ("", success), (VERDICT_PREFIX, success), ("hi", None)]
         {

@@ -28,9 +28,10 @@ mod transfer;
 use super::check::Capabilities;
 use super::launch_context::Executable;
 use super::pause::Slowdown;
+use super::tls_export::{ClientChains, TlsExport};
 use super::{RecoverySpeed, Refusal, Reloader, SignalRequests, check, ensemble};
 use crate::clients::reactor::{Reactor, SharedReactor};
-use crate::clients::tasks::{PendingWork, ReactorTask, ReloadStep, TaskQueues};
+use crate::clients::tasks::{PendingWork, ReactorTask, ReloadStep, TaskQueues, TlsClients};
 use crate::disk::integrity::{CheckDepth, IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::locks::LockingDisk;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -40,7 +41,7 @@ use crate::operator::ports::{CLIENTS, SECURE_CLIENTS};
 use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
-use log::info;
+use log::{info, warn};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_java_text::bounded;
 use oxkeeper_monitor::admin::http::pause::Pause;
@@ -74,7 +75,7 @@ const ENSEMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for SASL exchanges and four-letter commands. Only new connections wait meanwhile.
 const SASL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for HTTP requests and busy TLS clients, which may never become idle.
+/// Timeout for HTTP requests, TLS handshakes, and busy TLS clients that must be closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the pause waits for connections to finish their work. All clients wait during this
 /// time, so the reload then proceeds, and closes the connections that cannot be preserved.
@@ -124,7 +125,7 @@ pub(super) fn hand_off(
         ports.into_iter().map(|(option, _, address)| (option, address)).collect();
     let members = server.dispatcher.core().peer().config().clone();
     let check_input = check::build_input(config, &members, content.as_deref(), &bound_ports);
-    let capabilities = check::run_new_binary(&binary, &check_input, signal_requests)?;
+    let (capabilities, tls) = check_binary(&binary, &check_input, &reactors, signal_requests)?;
 
     let exec = Exec {
         reloader,
@@ -137,11 +138,32 @@ pub(super) fn hand_off(
         files: &files,
         start_ms,
         capabilities,
+        tls,
         slowdown,
     };
     exec.shorten_replay(signal_requests)?;
 
     exec.try_repeatedly(&mut baseline, signal_requests)
+}
+
+/// Runs the pre-reload check. Also returns the exporter of TLS connections, if they can be kept.
+fn check_binary(
+    binary: &Executable<'_>,
+    check_input: &Value,
+    reactors: &[Arc<SharedReactor>],
+    signal_requests: &mut SignalRequests,
+) -> Result<(Capabilities, Option<TlsExport>), Refusal> {
+    let chains = ClientChains::collect(reactors);
+    let mut check_input = check_input.clone();
+    check_input["tls"] = chains.check_input();
+    let capabilities = check::run_new_binary(binary, &check_input, signal_requests)?;
+
+    let tls = chains.into_export(&capabilities.tls);
+    if tls.is_none() && reactors.iter().any(|it| !it.lock().peer_chains().is_empty()) {
+        let path = binary.path.display();
+        warn!("Reload: TLS clients must reconnect, because {path} cannot import their connections");
+    }
+    Ok((capabilities, tls))
 }
 
 /// The state before the exec, with which the result of the reload is compared. It is accumulated
@@ -325,6 +347,7 @@ fn stuck_log() -> Refusal {
 struct TrafficPause<'a> {
     server: &'a RunningServer,
     http: Pause,
+    tls_clients: TlsClients,
 }
 
 impl TrafficPause<'_> {
@@ -348,10 +371,10 @@ impl TrafficPause<'_> {
         }
 
         loop {
-            // Record the clients first, because the step below closes TLS connections, and those
+            // Record the clients first, because the step below may close TLS connections, and those
             // must count as closed in the result.
             baseline.record(&self.server.dispatcher);
-            let pending_work = self.step(ReloadStep::StopAccepting)?;
+            let pending_work = self.step(ReloadStep::StopAccepting(self.tls_clients))?;
 
             let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
             let limit = if pending_work.sasl_steps || pending_work.four_letter_commands {
@@ -391,6 +414,8 @@ struct Exec<'a> {
     /// When the reload began, by the monotonic clock.
     start_ms: u64,
     capabilities: Capabilities,
+    /// `None` if TLS connections must be closed.
+    tls: Option<TlsExport>,
     /// How much other load slowed down the verification of the data files.
     slowdown: Slowdown,
 }
@@ -454,7 +479,8 @@ impl Exec<'_> {
         server.transfer_leadership(signal_requests)?;
         self.check_leader(signal_requests)?;
 
-        let traffic_pause = TrafficPause { server, http: Pause::begin() };
+        let tls_clients = if self.tls.is_some() { TlsClients::Keep } else { TlsClients::Close };
+        let traffic_pause = TrafficPause { server, http: Pause::begin(), tls_clients };
         traffic_pause.stop_accepting(baseline, signal_requests)?;
 
         let paused_ms = clock::now_ms();
@@ -462,7 +488,7 @@ impl Exec<'_> {
         services.set_reading_paused(true);
         let mut is_transfer_requested = false;
         loop {
-            let pending_work = traffic_pause.step(ReloadStep::Quiesce)?;
+            let pending_work = traffic_pause.step(ReloadStep::Quiesce(tls_clients))?;
             // Another member that is being reloaded may have made this one the leader since.
             if !is_transfer_requested && services.status.get().leads_ensemble() {
                 is_transfer_requested = true;
@@ -472,9 +498,9 @@ impl Exec<'_> {
             let is_drained =
                 !(pending_work.requests || pending_work.four_letter_commands || pending_work.tls);
             if is_drained || started.elapsed() >= GRACE_PERIOD {
-                // Make no attempt while TLS connections have unanswered writes. An attempt would
-                // lock the reactor before it has sent their replies. The new binary has no TLS
-                // state to encrypt them, so the clients would never learn the outcome.
+                // Make no attempt while TLS connections that must be closed have unanswered writes.
+                // An attempt would lock the reactor before it has sent their replies, so the
+                // clients would never learn the outcome.
                 let busy = if pending_work.tls_writes {
                     Busy::Requests
                 } else {

@@ -62,6 +62,27 @@ pub(super) struct HandoffState {
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
     /// contains. Releases up to 0.3.0 pass none.
     pub logs: LogHandoff,
+    /// The fingerprint of the trust store and CRLs to which each [`ChainStatus`] refers.
+    pub checked_stores: Option<String>,
+}
+
+/// The result of validating a TLS client's certificate chain. Its number is the first byte of the
+/// connection's TLS state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ChainStatus {
+    Unchecked = 0,
+    Trusted = 1,
+    Untrusted = 2,
+}
+
+impl ChainStatus {
+    pub(super) fn validated(is_trusted: bool) -> Self {
+        if is_trusted { Self::Trusted } else { Self::Untrusted }
+    }
+
+    pub(super) fn from_byte(byte: u8) -> Option<Self> {
+        [Self::Unchecked, Self::Trusted, Self::Untrusted].into_iter().find(|it| *it as u8 == byte)
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -108,6 +129,7 @@ impl HandoffState {
             "unfinished_line": self.has_unfinished_log_line,
             "dropped_lines": self.dropped_log_lines,
             "logs": self.logs.to_text(),
+            "checked_stores": self.checked_stores,
         });
         handoff_state.to_string().into_bytes()
     }
@@ -162,6 +184,7 @@ impl HandoffState {
             has_unfinished_log_line: unfinished_line.unwrap_or(false),
             dropped_log_lines: dropped_lines.unwrap_or(0),
             logs: LogHandoff::parse(&logs.unwrap_or_default()),
+            checked_stores: field!("checked_stores"),
         })
     }
 }
@@ -174,6 +197,16 @@ pub(super) fn encode_socket(fd: RawFd, start_ms: u64) -> Vec<u8> {
 pub(super) fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
     let (fd, rest) = bytes.split_first_chunk()?;
     Some((RawFd::from_be_bytes(*fd), u64::from_be_bytes(*rest.first_chunk()?)))
+}
+
+/// Removes and returns what follows the socket in a connection's `extra` field. That is its TLS
+/// state, so a plaintext connection has none.
+pub(super) fn take_tls_state(extra: &mut Vec<u8>) -> Option<Vec<u8>> {
+    const SOCKET_BYTES: usize = size_of::<RawFd>() + size_of::<u64>();
+    let socket = extra.get(..SOCKET_BYTES).filter(|_| extra.len() > SOCKET_BYTES)?.to_vec();
+    let mut state = std::mem::replace(extra, socket);
+    state.drain(..SOCKET_BYTES);
+    Some(state)
 }
 
 pub(super) fn to_base64(bytes: &[u8]) -> String {

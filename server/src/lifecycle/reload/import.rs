@@ -4,7 +4,9 @@
 
 use super::deadlines::{DeadlineTable, GuardedSockets, shutdown_write};
 use super::handoff::{self, DroppedConnection, HandoffState};
+use super::readmission::{Readmission, Readmitted};
 use super::revalidation::Revalidator;
+use super::tls_import::TlsImport;
 use super::{Outcome, RunningServer, SignalRequests, control_socket, ports};
 use crate::clients::connection::Accepted;
 use crate::clients::reactor::InheritedConnection;
@@ -12,11 +14,12 @@ use crate::clients::tasks::ReloadStep;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
-use crate::lifecycle::listeners::{Listeners, address_of};
+use crate::lifecycle::listeners::Listeners;
 use crate::observation::health::HealthObservations;
 use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
+use crate::tls::ClientContext;
 use log::{Level, info, log, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::{Failure, ServerConfig};
@@ -25,7 +28,7 @@ use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::health::{FileCorruption, Repair, ReplacedData};
 use oxkeeper_monitor::service_manager::{self, Notifier};
-use oxkeeper_net::{Admission, ConnectionLimits, DescriptorHeadroom, Refusal, Stream, mio};
+use oxkeeper_net::{DescriptorHeadroom, Stream, mio};
 use oxkeeper_proto::{Milestone, SessionId};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
@@ -61,8 +64,9 @@ pub(crate) struct InheritedState {
     state: State,
     /// The socket of each connection of the state.
     sockets: GuardedSockets,
-    /// Each connection's slot in the connection limits; `None` if it was rejected.
-    admissions: Vec<Option<Admission>>,
+    /// Each connection's slot in the connection limits and its TLS layer; `None` if it was
+    /// rejected.
+    admissions: Vec<Option<Readmitted>>,
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
     /// The control socket, and the `oxkeeper reload` commands that wait for the next reload.
@@ -217,24 +221,22 @@ impl InheritedState {
         schemes: &Schemes,
         sasl_registry: &SaslRegistry,
         listeners: &Listeners,
+        client_tls: &ClientContext,
     ) {
-        let revalidator = Revalidator::new(
-            &self.pending_reload.handoff_state.auth_settings,
-            config,
-            schemes,
-            sasl_registry,
-        );
+        let HandoffState { auth_settings, checked_stores, .. } = &self.pending_reload.handoff_state;
+        let revalidator = Revalidator::new(auth_settings, config, schemes, sasl_registry);
+        let tls = TlsImport::new(config, client_tls, checked_stores.as_deref());
+        let mut readmission = Readmission::new(config, listeners, revalidator, tls);
 
         // If a connection limit was lowered, the oldest connections stay.
         let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
         order.sort_by_key(|at| start_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
 
-        let bound = address_of(listeners.plain.as_ref());
         for at in order {
             let socket = self.sockets.get(at);
-            let connection = &self.state.connections[at];
-            match readmit(socket, connection, bound, &revalidator, &listeners.limits) {
+            let connection = &mut self.state.connections[at];
+            match readmission.readmit(socket, connection) {
                 Ok(admission) => self.admissions[at] = Some(admission),
                 Err(reason) => {
                     log_closing(connection.session, connection.peer, reason);
@@ -286,7 +288,7 @@ impl InheritedState {
 
         // Restore the original order, which is that of the sockets.
         let mut admitted = state.connections.into_iter().zip(ids);
-        let kept_connection = |admission: Option<Admission>| match admission {
+        let kept_connection = |admission: Option<Readmitted>| match admission {
             Some(_) => admitted.next().map(|(connection, id)| (connection, admission, id)),
             None => denied.next().map(|connection| (connection, None, None)),
         };
@@ -296,34 +298,6 @@ impl InheritedState {
             pending_reload,
         }
     }
-}
-
-/// Admits an inherited connection under the new configuration, or returns the reason to close it.
-/// `bound` is the address of the plaintext client port.
-fn readmit(
-    socket: &TcpStream,
-    connection: &reload::Connection,
-    bound: Option<SocketAddr>,
-    revalidator: &Revalidator<'_>,
-    limits: &Arc<ConnectionLimits>,
-) -> Result<Admission, &'static str> {
-    let local = socket.local_addr().map_err(|_| "it was an internal connection of the server")?;
-    let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-    if !bound.is_some_and(|bound| ports::reaches(local, bound)) {
-        return Err("its client port was removed, has moved, or now requires TLS");
-    }
-
-    if connection.session != SessionId::NONE
-        && let Some(reason) =
-            revalidator.close_reason(&connection.identities, connection.is_sasl_finished)
-    {
-        return Err(reason);
-    }
-
-    limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
-        Refusal::PerAddress(_) => "its IP address exceeds maxClientCnxns",
-        Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
-    })
 }
 
 /// Returns when a connection was accepted, by the monotonic clock.
@@ -336,7 +310,7 @@ fn start_ms(connection: &reload::Connection) -> u64 {
 pub(crate) struct InstalledConnections {
     /// Each connection in the order of `sockets`, with its place in the connection limits (`None`
     /// if it was rejected) and its id in a front (`None` if no front has adopted it).
-    connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
+    connections: Vec<(reload::Connection, Option<Readmitted>, Option<ConnId>)>,
     sockets: GuardedSockets,
     pending_reload: PendingReload,
 }
@@ -356,7 +330,7 @@ impl InstalledConnections {
 
         let mut adopted: Vec<Vec<InheritedConnection>> =
             (0..reactors).map(|_| Vec::new()).collect();
-        for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
+        for ((connection, mut admission, id), socket) in connections.into_iter().zip(sockets) {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
             let is_late = now.mono_ms >= deadline_ms;
             if admission.is_some() && (is_late || id.is_none()) {
@@ -364,6 +338,9 @@ impl InstalledConnections {
                 log_closing(session, peer, if is_late { TOO_LATE } else { not_resumable });
             }
 
+            if let Some(admission) = admission.as_mut().filter(|_| id.is_none()) {
+                admission.send_close_notify(&socket);
+            }
             let Some((admission, id)) = admission.zip(id) else {
                 pending_reload.close(socket, &connection);
                 continue;
@@ -395,13 +372,16 @@ fn prepare_for_reactor(
     services: &Services,
     socket: TcpStream,
     connection: reload::Connection,
-    admission: Admission,
+    Readmitted { admission, encrypted }: Readmitted,
     id: ConnId,
 ) -> InheritedConnection {
     // Called only for its side effect: it records the lowest descriptor number of any connection,
     // from which the size of the descriptor reserve is derived.
     DescriptorHeadroom::at(&socket);
-    let stream = Stream::from(mio::net::TcpStream::from_std(socket));
+    let mut stream = Stream::from(mio::net::TcpStream::from_std(socket));
+    if let Some(encrypted) = encrypted {
+        stream = stream.with_encryption(encrypted);
+    }
     let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
 
     InheritedConnection {

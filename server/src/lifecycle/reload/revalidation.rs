@@ -16,6 +16,7 @@
 //! | Session secret changed | All |
 //! | `maxClientCnxns` or `maxCnxns` lowered | The newest above the limit |
 //! | `ensembleAuthName` changed | None |
+//! | TLS settings, trust store, CRLs or `x509` identities changed | See `tls_import` |
 
 use super::handoff;
 use crate::sasl::SaslRegistry;

@@ -51,7 +51,7 @@ impl Opened {
         let listeners = Listeners::bind(&config, client_tls, &mut process.sockets)?;
         let mut inherited_state = process.inherited_state.take();
         if let Some(inherited_state) = &mut inherited_state {
-            inherited_state.revalidate(&config, &schemes, &sasl_registry, &listeners);
+            inherited_state.revalidate(&config, &schemes, &sasl_registry, &listeners, client_tls);
         }
 
         configure_metrics(&config, &metrics);

@@ -95,6 +95,9 @@ impl Exec<'_> {
         let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
             let socket = reactors[usize::from(id.front)].socket(id.slot);
             let Some(socket) = socket.filter(|socket| socket.survives_reload) else { return false };
+            if socket.is_encrypted && self.tls.is_none() {
+                return false;
+            }
             connection.extra = handoff::encode_socket(socket.fd, socket.start_ms);
             true
         });
@@ -143,7 +146,13 @@ impl Exec<'_> {
 
         reload::export_watches(fronts, ids, &mut state);
         for (id, connection) in ids.iter().zip(&mut state.connections) {
-            reactors[usize::from(id.front)].copy_buffers(id.slot, connection);
+            let reactor = &reactors[usize::from(id.front)];
+            reactor.copy_buffers(id.slot, connection);
+            // Only a holder of the reactor's lock can encrypt. The caller holds it until the exec,
+            // or until `state` and its file have been dropped (`nonce-used-once`).
+            if let Some((tls, encrypted)) = self.tls.as_ref().zip(reactor.encryption(id.slot)) {
+                tls.append(encrypted, &mut connection.extra);
+            }
         }
         let unsent_bytes = state.unsent_bytes();
         if unsent_bytes > MAX_UNSENT_BYTES {
@@ -220,6 +229,7 @@ impl Exec<'_> {
         let logs = unpoisoned(services.store.lock()).log_handoff();
         HandoffState {
             logs,
+            checked_stores: self.tls.as_ref().and_then(|tls| tls.checked_stores.clone()),
             zoo_cfg: self.content.clone(),
             started_ms: self.reloader.started_ms,
             paused_ms,
