@@ -16,6 +16,7 @@ use oxkeeper_net::RecordLayer as _;
 use oxkeeper_net::fields::take_bytes;
 use rustls::pki_types::CertificateDer;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The rules for clients, with the trust store and CRLs that were active when it was created.
 pub struct ClientPolicy<'a> {
@@ -51,6 +52,24 @@ impl<'a> ClientPolicy<'a> {
         let Some(validator) = &self.validator else { return false };
         let Some((leaf, others)) = certificates.split_first() else { return false };
         validator.check(leaf, others, now(), CLIENT_AUTH).is_ok()
+    }
+
+    /// Returns the positions of the trusted certificates that accepted chains have led to.
+    pub fn used_anchors(&self) -> Vec<usize> {
+        let used = self.anchor_usage().filter(|(_, is_used)| is_used.load(Ordering::Relaxed));
+        used.map(|(position, _)| position).collect()
+    }
+
+    /// Takes over the [`Self::used_anchors`] of a policy with the same fingerprint. In a large
+    /// trust store, the health checks report the expiry of only those.
+    pub fn mark_anchors_used(&self, positions: &[usize]) {
+        for (position, is_used) in self.anchor_usage() {
+            is_used.fetch_or(positions.contains(&position), Ordering::Relaxed);
+        }
+    }
+
+    fn anchor_usage(&self) -> impl Iterator<Item = (usize, &AtomicBool)> {
+        self.validator.iter().flat_map(|validator| validator.anchors.usage()).enumerate()
     }
 
     /// Checks all that a handshake with the client at `address` would check, except for path

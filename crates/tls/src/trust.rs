@@ -125,6 +125,11 @@ impl TrustAnchors {
         self.all.iter().map(|anchor| &anchor.certificate)
     }
 
+    /// Returns for each anchor whether a chain has been accepted because of it.
+    pub(crate) fn usage(&self) -> impl Iterator<Item = &AtomicBool> {
+        self.all.iter().map(|anchor| &anchor.is_used)
+    }
+
     fn entry_of(&self, certificate: &Certificate) -> Option<&Anchor> {
         self.all.iter().find(|anchor| anchor.certificate.fields.der() == certificate.der())
     }

@@ -1,9 +1,11 @@
 //! Certificate revocation with CRL files.
 
 use crate::common::handshake;
-use crate::common::issued::{Files, TestCertificate, connect};
+use crate::common::issued::{Files, LONG_VALIDITY, TestCertificate, connect};
+use oxkeeper_net::fields::put_bytes;
 use oxkeeper_tls::{Context, CredentialKind, Reload, Side};
 use rustls::HandshakeKind;
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 const CRL_OPTIONS: [(&str, &str); 1] = [("ssl.revocationList.location", "lists")];
 
@@ -131,4 +133,51 @@ fn new_crl_stops_session_resumption_even_if_the_key_store_is_broken() {
         assert!(matches!(server.reload(), Reload::Failed(_)));
         assert!(kind().is_err() && server.problems().len() == 2);
     }
+}
+
+#[test]
+fn client_policy_validates_whole_chains_and_its_fingerprint_follows_the_stores() {
+    let root = TestCertificate::ca("root", None);
+    let valid = TestCertificate::ca("valid", Some(&root));
+    let revoked = TestCertificate::ca("revoked", Some(&root));
+    let first_day = LONG_VALIDITY.start..LONG_VALIDITY.start + 86_400;
+    let expired = TestCertificate::new("expired", Some(&root), true, first_day);
+    let issuers = [&valid, &revoked, &expired];
+
+    let files = Files::new();
+    let policy_with = |trusted: &str, by_root: &[&TestCertificate]| {
+        files.write("key", &root.issue("own").store());
+        files.write("trust", trusted);
+        files.write("lists", &(root.revoke(by_root) + &issuers.map(|it| it.revoke(&[])).concat()));
+        files.open(Side::Server, &CRL_OPTIONS)
+    };
+    let chains = issuers.map(|issuer| {
+        let mut chain = Vec::new();
+        for pem in [issuer.issue("client").pem(), issuer.pem()] {
+            put_bytes(&mut chain, &CertificateDer::from_pem_slice(pem.as_bytes()).unwrap());
+        }
+        chain
+    });
+    let trusts = |context: &Context| chains.each_ref().map(|it| context.client_policy().trusts(it));
+    let fingerprint = |context: &Context| context.client_policy().fingerprint();
+
+    let before = policy_with(&root.pem(), &[]);
+    assert_eq!(trusts(&before), [true, true, false]);
+    files.write("key", &root.issue("renewed").store());
+    assert_eq!(fingerprint(&files.open(Side::Server, &CRL_OPTIONS)), fingerprint(&before));
+    files.write("trust", &(root.pem() + &valid.pem()));
+    assert_ne!(fingerprint(&files.open(Side::Server, &CRL_OPTIONS)), fingerprint(&before));
+
+    let after = policy_with(&root.pem(), &[&revoked]);
+    assert_eq!(trusts(&after), [true, false, false]);
+    assert_ne!(fingerprint(&after), fingerprint(&before));
+
+    // Of a large trust store, only the CAs in use are reported.
+    let bundle: String = (0..20).map(|_| TestCertificate::ca("public", None).pem()).collect();
+    let checked = policy_with(&(bundle + &valid.pem()), &[]);
+    assert_eq!(trusts(&checked), [true, false, false]);
+    let reloaded = files.open(Side::Server, &CRL_OPTIONS);
+    assert_ne!(reloaded.lifetimes(), checked.lifetimes());
+    reloaded.client_policy().mark_anchors_used(&checked.client_policy().used_anchors());
+    assert_eq!(reloaded.lifetimes(), checked.lifetimes());
 }

@@ -62,8 +62,8 @@ pub(super) struct HandoffState {
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
     /// contains. Releases up to 0.3.0 pass none.
     pub logs: LogHandoff,
-    /// The fingerprint of the trust store and CRLs to which each [`ChainStatus`] refers.
-    pub checked_stores: Option<String>,
+    /// Describes the trust store and CRLs to which each [`ChainStatus`] refers; see `tls_export`.
+    pub checked_stores: Value,
 }
 
 /// The result of validating a TLS client's certificate chain. Its number is the first byte of the

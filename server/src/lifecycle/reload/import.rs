@@ -225,7 +225,7 @@ impl InheritedState {
     ) {
         let HandoffState { auth_settings, checked_stores, .. } = &self.pending_reload.handoff_state;
         let revalidator = Revalidator::new(auth_settings, config, schemes, sasl_registry);
-        let tls = TlsImport::new(config, client_tls, checked_stores.as_deref());
+        let tls = TlsImport::new(config, client_tls, checked_stores);
         let mut readmission = Readmission::new(config, listeners, revalidator, tls);
 
         // If a connection limit was lowered, the oldest connections stay.

@@ -7,7 +7,7 @@
 //! | message | content of `tls` |
 //! |---|---|
 //! | input of the check | `format`: the layout of exported connections; `chains`: the distinct chains |
-//! | verdict, if the binary reads that layout | `format` again; `stores`: the fingerprint of its trust store and CRLs; `trusted`: a digit per chain, as far as time allowed |
+//! | verdict, if the binary reads that layout | `format` again; `stores`: the fingerprint of its trust store and CRLs, and the trusted certificates in use; `trusted`: a digit per chain, as far as time allowed |
 
 use super::handoff::{self, ChainStatus};
 use crate::clients::reactor::SharedReactor;
@@ -47,7 +47,7 @@ impl ClientChains {
         let digits = verdict["trusted"].as_str().unwrap_or_default().bytes();
         let statuses = digits.map(|digit| ChainStatus::validated(digit == b'1'));
         Some(TlsExport {
-            checked_stores: verdict["stores"].as_str().map(str::to_owned),
+            checked_stores: verdict["stores"].clone(),
             statuses: self.0.into_iter().zip(statuses).collect(),
         })
     }
@@ -55,8 +55,8 @@ impl ClientChains {
 
 /// Exports TLS connections to a binary that can import them.
 pub(super) struct TlsExport {
-    /// The fingerprint of the trust store and CRLs with which the chains were validated.
-    pub checked_stores: Option<String>,
+    /// The verdict's field `stores`, which the handoff state returns to the new binary.
+    pub checked_stores: Value,
     statuses: HashMap<Arc<[u8]>, ChainStatus>,
 }
 

@@ -41,9 +41,13 @@ pub(super) fn check_chains(config: &ServerConfig, input: &Value, started: Instan
         let is_trusted = handoff::from_base64(chain).is_some_and(|chain| policy.trusts(&chain));
         trusted.push(if is_trusted { '1' } else { '0' });
     }
-    verdict["stores"] = handoff::to_base64(&policy.fingerprint()).into();
+    verdict["stores"] = json!({"fingerprint": fingerprint(&policy), "used": policy.used_anchors()});
     verdict["trusted"] = trusted.into();
     verdict
+}
+
+fn fingerprint(policy: &ClientPolicy<'_>) -> String {
+    handoff::to_base64(&policy.fingerprint())
 }
 
 /// An inherited TLS connection.
@@ -70,14 +74,19 @@ impl<'a> TlsImport<'a> {
     pub(super) fn new(
         config: &ServerConfig,
         context: &'a ClientContext,
-        checked_stores: Option<&str>,
+        checked_stores: &Value,
     ) -> Self {
         let policy = context.get().map(|context| context.client_policy());
-        let stores = policy.as_ref().map(|policy| handoff::to_base64(&policy.fingerprint()));
+        let checked = policy.as_ref().filter(|it| checked_stores["fingerprint"] == fingerprint(it));
+        if let Some(policy) = checked {
+            let used = serde_json::from_value::<Vec<usize>>(checked_stores["used"].clone());
+            policy.mark_anchors_used(&used.unwrap_or_default());
+        }
+
         Self {
+            is_check_current: checked.is_some(),
             policy,
             x509: crate::sasl::x509_scheme(config),
-            is_check_current: stores.as_deref() == checked_stores,
             validated: HashMap::new(),
             validation_time: Duration::ZERO,
         }

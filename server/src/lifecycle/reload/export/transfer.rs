@@ -22,6 +22,7 @@ use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State};
 use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_tree::Tree;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
@@ -229,7 +230,7 @@ impl Exec<'_> {
         let logs = unpoisoned(services.store.lock()).log_handoff();
         HandoffState {
             logs,
-            checked_stores: self.tls.as_ref().and_then(|tls| tls.checked_stores.clone()),
+            checked_stores: self.tls.as_ref().map_or(Value::Null, |tls| tls.checked_stores.clone()),
             zoo_cfg: self.content.clone(),
             started_ms: self.reloader.started_ms,
             paused_ms,
