@@ -1,7 +1,7 @@
 /*
  * A load that prints every change of its connection:
  *
- *     events hosts parent
+ *     events hosts parent [CA,CERTIFICATE,KEY]
  *
  * Writes numbered nodes until a line arrives on its input. Prints "ready", "acknowledged <path>", "error <code>",
  * "disconnected", "lost" after the loss of the session, "session <id>" twice, and "done". A watch that is set at the
@@ -45,10 +45,14 @@ int main(int count, char **arguments)
     char path[256], end[256];
     int number, rc, waited_ms;
     zhandle_t *zh;
-    if (count != 3)
+    if (count < 3)
         return 2;
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
+#ifdef HAVE_OPENSSL_H
+    zh = zookeeper_init_ssl(arguments[1], arguments[3], on_session_change, 30000, NULL, NULL, 0);
+#else
     zh = zookeeper_init(arguments[1], on_session_change, 30000, NULL, NULL, 0);
+#endif
     await(zh, 1);
     say("session %llx", (unsigned long long)zoo_client_id(zh)->client_id);
     rc = zoo_create(zh, arguments[2], "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, NULL, 0);

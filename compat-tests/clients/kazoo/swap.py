@@ -1,6 +1,6 @@
 """A load with kazoo that prints every result, while servers are replaced.
 
-Usage: swap.py hosts. Writes numbered nodes and reads them back until a line arrives on its input. Prints
+Usage: swap.py hosts [CA,CERTIFICATE,KEY]. Writes numbered nodes and reads them back until a line arrives on its input. Prints
 "ready", "acknowledged <path>", "error <kind>", "disconnected", "lost" after the loss of the session, "session <id>" twice,
 and "done".
 """
@@ -27,7 +27,11 @@ def kind(error):
 
 
 def main():
-    zk = KazooClient(hosts=sys.argv[1], timeout=30, connection_retry={"max_tries": -1, "delay": 0.05, "backoff": 1})
+    tls = {}
+    if len(sys.argv) > 2:
+        ca, certificate, key = sys.argv[2].split(",")
+        tls = {"use_ssl": True, "ca": ca, "certfile": certificate, "keyfile": key}
+    zk = KazooClient(hosts=sys.argv[1], timeout=30, connection_retry={"max_tries": -1, "delay": 0.05, "backoff": 1}, **tls)
     names = {KazooState.SUSPENDED: "disconnected", KazooState.LOST: "lost"}
     zk.add_listener(lambda state: say(names[state]) if state in names else None)
     zk.start(timeout=60)

@@ -1,16 +1,17 @@
 //! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which
 //! write, read and watch while the servers change, and print each reply, error and loss of the
 //! connection. Their programs are `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`,
-//! `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and Curator's
-//! `Latches.java` and `Mutexes.java` hold locks instead, and print who has them.
+//! `clients/java/src/Events.java`, `c/events.c` and, for Go with TLS, `clients/go/events`.
+//! `clients/kazoo/locks.py` and Curator's `Latches.java` and `Mutexes.java` hold locks instead, and
+//! print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -19,8 +20,10 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 use crate::clients::c_library::{
     Implementation, Program, Threading, command_with_library, compile,
 };
+use crate::servers::subject::tls::{CIPHER_SUITES, key_store_path};
 use crate::support::jdk::jdk_command;
 use crate::support::paths::{target_directory, workspace};
+use crate::support::released::run_ok;
 
 /// A client program in a process of its own.
 pub struct BackgroundClient {
@@ -31,6 +34,16 @@ pub struct BackgroundClient {
     reader: Option<JoinHandle<()>>,
     /// Keeps the program's file.
     _program: Option<Program>,
+}
+
+/// A client library that supports TLS.
+#[derive(Clone, Copy, Debug)]
+pub enum Library {
+    Java,
+    Curator,
+    Kazoo,
+    Go,
+    C(Implementation),
 }
 
 /// Summary of a client's output.
@@ -144,6 +157,54 @@ impl BackgroundClient {
         command.arg(hosts(addresses)).arg(format!("/{name}"));
         let mut client = BackgroundClient::run(&name, command);
         client._program = Some(program);
+        client
+    }
+
+    /// A client with mutual TLS and the certificate `CN=client,O=Acme,C=DE`.
+    ///
+    /// # Panics
+    /// If `cargo xtask prerequisites` has not been run.
+    pub fn over_tls(library: Library, address: SocketAddr) -> BackgroundClient {
+        let address = address.to_string();
+        let files = ["ca.pem", "client.crt", "client.key"].map(key_store_path).join(",");
+        let name = format!("{library:?}");
+        let mut program = None;
+
+        let mut command;
+        match library {
+            Library::Java => {
+                command = java("java-3.9", "java/src/Events.java");
+                command.args(java_tls_properties()).args(["Events", &address, "/java"]);
+            }
+            Library::Curator => {
+                command = java("curator", "curator/src/Swap.java");
+                command.args(java_tls_properties()).args(["Swap", &address]);
+            }
+            Library::Kazoo => {
+                command = Command::new(prepared("venv/bin/python"));
+                command.arg("-B").arg(sources().join("kazoo/swap.py")).args([address, files]);
+            }
+            Library::Go => {
+                command = Command::new(go_events());
+                command.args([address, files]);
+            }
+            Library::C(implementation) => {
+                let flags = ["-DHAVE_OPENSSL_H"];
+                let built = compile("events.c", Threading::Multi, Implementation::Oxkeeper, &flags);
+                command = command_with_library(&built.path, Threading::Multi, implementation);
+                command.args([address, format!("/c-{implementation:?}"), files]);
+                // Debian's build of Apache's library has no TLS.
+                if implementation == Implementation::Apache {
+                    let directory = target_directory().join("capi-secure");
+                    assert!(directory.exists(), "run `cargo xtask prerequisites`");
+                    command.env("LD_LIBRARY_PATH", directory);
+                }
+                program = Some(built);
+            }
+        }
+
+        let mut client = BackgroundClient::run(&name, command);
+        client._program = program;
         client
     }
 
@@ -300,6 +361,30 @@ fn java(jars: &str, source: &str) -> Command {
     ]);
     command.arg(format!("{}:{}/*", classes.display(), directory.display()));
     command
+}
+
+fn java_tls_properties() -> [String; 6] {
+    [
+        "client.secure=true".to_owned(),
+        "clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty".to_owned(),
+        format!("ssl.keyStore.location={}", key_store_path("client.pem")),
+        format!("ssl.trustStore.location={}", key_store_path("ca.pem")),
+        "ssl.enabledProtocols=TLSv1.3,TLSv1.2".to_owned(),
+        format!("ssl.ciphersuites={}", CIPHER_SUITES.join(",")),
+    ]
+    .map(|property| format!("-Dzookeeper.{property}"))
+}
+
+/// Compiles the Go program, once in each process.
+fn go_events() -> &'static Path {
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+        let program = target_directory().join("clients/go-events");
+        let mut go = Command::new("go");
+        go.args(["build", "-o"]).arg(&program).arg("./events");
+        run_ok(go.current_dir(sources().join("go")));
+        program
+    });
+    &PROGRAM
 }
 
 fn hosts(addresses: &[SocketAddr]) -> String {

@@ -1,8 +1,9 @@
 //! Reloads: a running server executes a new binary and keeps its clients.
 //!
 //! This file checks the client state in each server role. `refusals` covers failed reloads,
-//! `access_changes` the connections that must be closed, and `under_load` rolling reloads. The
-//! protocol tests compare a reloaded server with Java, and `packages` reloads it as a service.
+//! `access_changes` the connections that must be closed, `tls` encrypted connections, and
+//! `under_load` rolling reloads. The protocol tests compare a reloaded server with Java, and
+//! `packages` reloads it as a service.
 
 mod access_changes;
 mod files;
@@ -11,6 +12,8 @@ mod members;
 mod pause;
 mod refusals;
 mod sessions;
+mod tls;
+mod tls_cost;
 mod under_load;
 
 use std::fs;
@@ -124,6 +127,16 @@ impl Clients {
             client.call_ok(&request::create_as(op::CREATE, &path(name), None, &only_mine, 1));
         }
 
+        // Early, so that a tunnel has finished its TLS handshake before the reload.
+        let mut partial_handshake = Connection::open(address).expect("an open port");
+        let mut first_half = ConnectRequest {
+            timeout_ms: sessions::SESSION_TIMEOUT_MS,
+            ..ConnectRequest::default()
+        }
+        .frame();
+        let rest = first_half.split_off(2);
+        partial_handshake.send(&first_half);
+
         let mut watcher = connect(address);
         watcher.call_ok(&request::read(op::DATA, &path("/data"), true));
         watcher.call_ok(&request::read(op::DATA, &path("/quiet"), true));
@@ -143,15 +156,6 @@ impl Clients {
             slow.send(&request::read(op::DATA, &path("/large"), false));
         }
         let pipelining = connect(address);
-
-        let mut partial_handshake = Connection::open(address).expect("an open port");
-        let mut connect = ConnectRequest {
-            timeout_ms: sessions::SESSION_TIMEOUT_MS,
-            ..ConnectRequest::default()
-        }
-        .frame();
-        let rest = connect.split_off(2);
-        partial_handshake.send(&connect);
 
         let partial_request = (partial_request, second_half);
         let partial_handshake = (partial_handshake, rest);
@@ -270,7 +274,17 @@ fn assert_reload_preserves_state(
     elsewhere: Option<SocketAddr>,
     root: &str,
 ) {
-    let address = server.address();
+    assert_reload_preserves_state_at(server, server.address(), installation, elsewhere, root);
+}
+
+/// The same with clients that connect to `address`, such as a tunnel.
+fn assert_reload_preserves_state_at(
+    server: &Server,
+    address: SocketAddr,
+    installation: &Installation,
+    elsewhere: Option<SocketAddr>,
+    root: &str,
+) {
     let mut writer = connect(elsewhere.unwrap_or(address));
     let mut clients = Clients::prepare(address, root);
     clients.pipeline();

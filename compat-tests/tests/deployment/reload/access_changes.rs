@@ -1,5 +1,5 @@
-//! A reload closes TLS connections and those that the new configuration rejects. It writes no
-//! credentials to disk.
+//! A reload closes the connections that the new configuration rejects, and TLS connections that the
+//! new binary cannot import. It writes no credentials to disk.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -151,7 +151,7 @@ fn a_reload_answers_pending_writes_before_closing_tls_connections() {
         }
         // The new binary closes the socket, and the reset would make a slow tunnel drop the replies
         // that it has not read yet.
-        let reloading = scope.spawn(|| PausedReload::begin(server, installation));
+        let reloading = scope.spawn(|| PausedReload::begin_without_tls(server, installation));
         let mut acknowledged = 0;
         while let Some(reply) = receive_unless_closed(&mut secure) {
             assert_eq!(reply.error, 0);

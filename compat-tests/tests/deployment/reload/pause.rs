@@ -22,13 +22,24 @@ pub(super) struct PausedReload {
 impl PausedReload {
     /// Begins a reload, and waits until the old binary is gone.
     pub(super) fn begin(server: &Server, installation: &Installation) -> PausedReload {
+        PausedReload::begin_with(server, installation, "")
+    }
+
+    /// The same with a binary that does not announce that it can import TLS connections.
+    pub(super) fn begin_without_tls(server: &Server, installation: &Installation) -> PausedReload {
+        let hide = format!("{:?} \"$@\" | sed 's/\"tls\"/\"other\"/'; exit", oxkeeper_binary());
+        PausedReload::begin_with(server, installation, &format!("else {hide}; "))
+    }
+
+    /// `in_check` is the script's `else` branch, which runs in the process of the check.
+    fn begin_with(server: &Server, installation: &Installation, in_check: &str) -> PausedReload {
         let directory = TemporaryDirectory::new();
         let [fifo, reached] = ["gate", "reached"].map(|name| directory.path.join(name));
         assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo runs").success());
         let process = server.process_id();
         let script = format!(
-            "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{fifo:?}; fi\n\
-             exec -a \"$0\" {:?} \"$@\"\n",
+            "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{fifo:?}; \
+             {in_check}fi\nexec -a \"$0\" {:?} \"$@\"\n",
             oxkeeper_binary()
         );
         installation.write(script.as_bytes(), 0o755);

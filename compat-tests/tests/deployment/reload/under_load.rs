@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::clients::c_library::Implementation;
 use oxkeeper_compat_tests::clients::client::Client;
 use oxkeeper_compat_tests::clients::wire::{op, request};
-use oxkeeper_compat_tests::loads::background::BackgroundClient;
+use oxkeeper_compat_tests::loads::background::{BackgroundClient, Library};
 use oxkeeper_compat_tests::servers::client_security::identities;
 use oxkeeper_compat_tests::servers::ensemble::{Ensemble, read_tree};
 use oxkeeper_compat_tests::servers::reload::reload;
@@ -19,6 +19,7 @@ use crate::reload::sessions::{
     NODE_DATA_CHANGED, PERSISTENT_WATCH, RECURSIVE_WATCH, connect, connect_with_sasl,
     events_after_sync,
 };
+use crate::reload::tls::add_tls_ports;
 use crate::reload::{OXKEEPER, plan};
 
 /// The leader comes in the middle, so that its successor is reloaded, too, or follows a member that
@@ -175,7 +176,38 @@ fn client_libraries_stay_connected_during_a_rolling_reload() {
     if is_soak() {
         clients.push(BackgroundClient::java("java-3.8", &on(0)));
     }
-    for index in RELOAD_ORDER.repeat(if is_soak() { 20 } else { 1 }) {
+    assert_clients_stay_connected(&ensemble, clients, if is_soak() { 20 } else { 1 });
+}
+
+/// The soak reloads each member 100 times.
+#[test]
+fn client_libraries_with_mutual_tls_stay_connected_during_a_rolling_reload() {
+    let files = TemporaryDirectory::new();
+    let plan = plan(&files.path, &[OXKEEPER; 3], &[]);
+    let mut ensemble = Ensemble::new("reload under TLS clients", &plan);
+    let addresses = add_tls_ports(&mut ensemble);
+    ensemble.start_with_leader(2);
+
+    let libraries = [
+        Library::Java,
+        Library::Curator,
+        Library::Kazoo,
+        Library::Go,
+        Library::C(Implementation::Apache),
+        Library::C(Implementation::Oxkeeper),
+    ];
+    let placed = libraries.into_iter().zip(addresses.into_iter().cycle());
+    let clients = placed.map(|(library, address)| BackgroundClient::over_tls(library, address));
+    assert_clients_stay_connected(&ensemble, clients.collect(), if is_soak() { 100 } else { 2 });
+}
+
+/// Reloads each member `rounds` times. No client may see an error, a disconnect or a lost watch.
+fn assert_clients_stay_connected(
+    ensemble: &Ensemble,
+    mut clients: Vec<BackgroundClient>,
+    rounds: usize,
+) {
+    for index in RELOAD_ORDER.repeat(rounds) {
         for client in &mut clients {
             client.wait_for(10, "before a reload");
         }

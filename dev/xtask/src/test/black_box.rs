@@ -81,7 +81,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("deployment::process", &[&JAVA], &[]),
     (
         "deployment::reload",
-        &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &STRACE, &TLS_TOOLS],
+        &[&JAVA, &JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &STRACE, &TLS_TOOLS],
         &[CLibrary, Alone],
     ),
     ("deployment::rollback_check", &[&JAVA_3_4, &TLS_TOOLS], &[]),
