@@ -125,6 +125,11 @@ impl TrustAnchors {
         self.all.iter().map(|anchor| &anchor.certificate)
     }
 
+    /// Returns for each anchor whether a chain has been accepted because of it.
+    pub(crate) fn usage(&self) -> impl Iterator<Item = &AtomicBool> {
+        self.all.iter().map(|anchor| &anchor.is_used)
+    }
+
     fn entry_of(&self, certificate: &Certificate) -> Option<&Anchor> {
         self.all.iter().find(|anchor| anchor.certificate.fields.der() == certificate.der())
     }
@@ -179,9 +184,11 @@ impl ChainValidator {
         if usage.digital_signature { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
     }
 
-    /// Whether the certificate itself is in the trust store, which makes its dates irrelevant.
-    pub(crate) fn is_anchor(&self, certificate: &Certificate) -> bool {
-        self.anchors.entry_of(certificate).is_some()
+    /// Whether a certificate's dates allow its use at `now`. They are irrelevant for one that is
+    /// itself in the trust store.
+    pub(crate) fn is_within_dates(&self, certificate: &Certificate, now: i64) -> bool {
+        (certificate.not_before()..=certificate.not_after()).contains(&now)
+            || self.anchors.entry_of(certificate).is_some()
     }
 
     /// Returns the validity periods of the anchors and CRLs. `own` are our own chains, whose
