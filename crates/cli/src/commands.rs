@@ -13,8 +13,10 @@ mod du;
 mod export_file;
 mod find;
 mod json_objects;
+mod pruning;
 mod quota;
 mod read;
+mod reads;
 mod scan;
 mod sequences;
 mod subtree;
@@ -24,11 +26,13 @@ mod watch;
 mod who;
 mod window;
 mod write;
+mod writes;
 
 use crate::formats::failure::Failure;
 use crate::formats::text;
 use crate::session::{Session, Target};
 use crate::terminal::console::Console;
+use crate::terminal::progress::Progress;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable, ParseError, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::records::Stat;
@@ -57,6 +61,26 @@ impl Context<'_> {
             self.console.value(&value());
         } else {
             self.console.line(&text());
+        }
+    }
+
+    /// Runs `print`, which writes to standard output, without disturbing the progress line.
+    fn print_above(&self, progress: &Progress, print: impl FnOnce()) {
+        if !self.console.prints_to_terminal {
+            return print();
+        }
+        progress.suspend(|| {
+            print();
+            self.console.flush();
+        });
+    }
+
+    /// Shows progress, unless the command's output on a terminal shows it already.
+    fn progress_beside_output(&self, label: &str) -> Progress {
+        if self.console.prints_to_terminal {
+            Progress::hidden()
+        } else {
+            Progress::znodes(label, None)
         }
     }
 
@@ -304,12 +328,14 @@ impl Command {
             return Err(Failure::refused("--auth-file must precede the command"));
         }
 
-        let switches = self.take_switches(&mut tokens)?;
+        let has_own_parser = self.arity == Arity::Ignored;
+        let switches = if has_own_parser { Vec::new() } else { self.take_switches(&mut tokens)? };
         let parsed = self.parse_options(&tokens)?;
         let arguments = Arguments { parsed, tokens, switches, command: self };
 
-        // `set --file` has no data operand, so the switch counts as that operand.
-        let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
+        // These switches replace the last operand of `set` or `setAcl`, and count as that operand.
+        let replaces_operand = ["file", "add", "remove"].iter().any(|it| arguments.has_switch(it));
+        let count = arguments.parsed.operands.len() + usize::from(replaces_operand);
         if !self.arity.allows(count) {
             return Err(match self.arity {
                 Arity::Between(min, _) | Arity::Versioned(min) if count > min => {
@@ -384,9 +410,10 @@ pub(crate) fn find(name: &str) -> Option<&'static Command> {
     ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).find(|command| command.name == name)
 }
 
-/// Returns whether the command with this name changes something.
-pub(crate) fn is_change(name: &str) -> bool {
-    find(name).is_some_and(|command| command.is_change)
+/// Returns whether a command changes something.
+pub(crate) fn is_change(tokens: &[String]) -> bool {
+    let Some(command) = tokens.first().and_then(|name| find(name)) else { return false };
+    command.is_change || (command.name == "find" && tokens.iter().any(|it| it == "-delete"))
 }
 
 /// Returns whether a token is a command's option that zkCli does not have. Single letters count
@@ -433,6 +460,7 @@ pub(crate) const EXTENSION_FORMS: &[(&str, &str)] = &[
     ("get", "--pretty path"),
     ("get", "--value path"),
     ("set", "path --file file"),
+    ("setAcl", "[-R] [--dry-run] [--add acl] [--remove acl] path"),
 ];
 
 /// Returns a sorted, indented line for each command and each further form.

@@ -83,7 +83,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
     }
 
     let has_raw_output = commands::has_raw_output(&command);
-    if command.first().is_none_or(|name| commands::is_change(name) && !has_raw_output) {
+    if command.is_empty() || (commands::is_change(&command) && !has_raw_output) {
         console.continue_without_reader();
     }
     console.prints_watches.store(!has_raw_output, Ordering::Relaxed);

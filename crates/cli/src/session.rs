@@ -17,7 +17,7 @@ use crate::terminal::console::Console;
 use crate::terminal::interrupt;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{
-    AddWatchMode, ConnectString, CreateMode, Operation, State, SubmitError, TableKind,
+    AclRef, AddWatchMode, ConnectString, CreateMode, Operation, State, SubmitError, TableKind,
     WatchesToRemove, reply, wire_text,
 };
 use oxkeeper_driver::{Acl, Builder, Error, Event, Pending, Properties, Security, ZooKeeper};
@@ -58,6 +58,14 @@ impl Target {
     /// Returns the prefix that the driver adds to each path.
     pub(crate) fn chroot(&self) -> &str {
         self.servers.find('/').map_or("", |at| &self.servers[at..])
+    }
+
+    /// Returns a path as the server sees it, with the chroot.
+    pub(crate) fn server_path(&self, path: &str) -> String {
+        match (self.chroot().trim_end_matches('/'), path) {
+            (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
+            (chroot, path) => format!("{chroot}{path}"),
+        }
     }
 
     /// Returns the length of a request that the server is expected to accept. A client's
@@ -261,7 +269,25 @@ impl Session {
         self.write("setAcl", path, |zk| zk.set_acl(path, acl, version))
     }
 
-    /// Requests the names of children without waiting. [`Self::await_names`] decodes the reply.
+    /// Sends a setACL without waiting.
+    pub(crate) fn request_set_acl(
+        &self,
+        path: &str,
+        acl: &[Acl],
+        version: i32,
+    ) -> CallResult<Pending> {
+        let encoded: Vec<_> = acl
+            .iter()
+            .map(|entry| (entry.perms, wire_text(&entry.scheme), wire_text(&entry.id)))
+            .collect();
+        let entries: Vec<_> = encoded
+            .iter()
+            .map(|(perms, scheme, id)| AclRef { perms: *perms, scheme, id })
+            .collect();
+        self.send(&Operation::SetAcl { path: &wire_text(path), acl: Some(&entries), version }, path)
+    }
+
+    /// Requests the names of children without waiting.
     pub(crate) fn request_children(&self, path: &str, watch: bool) -> CallResult<Pending> {
         let watch = watch.then_some(Default::default());
         self.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }, path)
@@ -373,11 +399,11 @@ impl Session {
         result
     }
 
-    /// Waits for the reply to [`Self::request_children`]. Errors contain `path`.
+    /// Waits for a reply that is a list of names. Errors contain `path`.
     ///
     /// # Errors
     /// The request has failed.
-    pub(crate) fn await_names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
+    fn await_names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
         interrupt::check()?;
         let body = pending.wait().map_err(self.error_at(path))?;
         let (strings, _) = reply::strings(&body)

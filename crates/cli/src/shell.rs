@@ -249,7 +249,7 @@ impl Shell {
     fn dispatch(&mut self, Line { tokens, flaw }: Line) -> Result<ControlFlow<()>, Failure> {
         let name = tokens.first().map_or("", String::as_str);
         if let Some(flaw) = flaw
-            && (commands::is_change(name) || name == "redo")
+            && (commands::is_change(&tokens) || name == "redo")
         {
             return Err(Failure::refused(flaw.to_string()));
         }

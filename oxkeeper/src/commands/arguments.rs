@@ -324,7 +324,7 @@ pub(super) fn snapshot(command: Command) -> Command {
                 .conflicts_with_all(["data", "json"]),
         )
         .arg(
-            switch("compare", "Show which subtrees of two files differ")
+            switch("compare", "Compare only the sizes of subtrees in two files, not data or ACLs")
                 .conflicts_with_all(["data", "json", "verify"]),
         )
         .arg(

@@ -50,7 +50,9 @@ pub(super) fn print(
         count += 1;
     }
 
-    writeln!(out, "{}", export::end(count))?;
+    // A state that follows a missing log may lack znodes.
+    let is_complete = !is_only && exported_state.inconsistent_zxid.is_none();
+    writeln!(out, "{}", export::Trailer { is_complete, ..Default::default() }.line(count))?;
     out.flush()?;
     oxkeeper_cli::sync_stdout()?;
 

@@ -1,11 +1,14 @@
 //! Commands for ACLs and identities: `getAcl`, `setAcl`, `addauth` and `whoami`.
 
-use super::{Arguments, Context, walk};
+mod bulk;
+mod edit;
+
+use super::{Arguments, Context};
 use crate::formats::export::acl_json;
 use crate::formats::failure::{CallError, Failure};
-use crate::formats::{acl, text};
+use crate::formats::{acl, path, text};
 use crate::session::check_acl;
-use crate::terminal::interrupt;
+use edit::Edit;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
 use serde_json::json;
@@ -17,11 +20,6 @@ pub(super) fn parse(context: &Context<'_>, text: &str) -> Vec<Acl> {
         context.console.error(&errors.join("\n"));
         Vec::new()
     })
-}
-
-/// Returns whether the server has hidden the password hash, as it does without ADMIN permission.
-pub(super) fn is_masked(entry: &Acl) -> bool {
-    entry.scheme == "digest" && entry.id.ends_with(":x")
 }
 
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
@@ -41,10 +39,20 @@ pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
 
 pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
+    let is_recursive = arguments.parsed.has("R");
+    let is_dry_run = arguments.has_switch("dry-run");
+    if is_dry_run || arguments.has_switch("add") || arguments.has_switch("remove") {
+        let edit = parse_edit(context, &arguments)?;
+        let max_depth = if is_recursive { usize::MAX } else { 0 };
+        return bulk::edit(context, path, max_depth, &edit, is_dry_run);
+    }
+
     let acl = parse(context, arguments.operand(2));
     let version = arguments.version()?;
-    if arguments.parsed.has("R") {
-        return set_acl_recursively(context, path, &acl, version);
+    if is_recursive {
+        check_acl(&acl)?;
+        path::validate(path, false).map_err(CallError::Path)?;
+        return bulk::replace(context, path, &acl, version);
     }
 
     let stat = context.session.set_acl(path, &acl, version)?;
@@ -56,34 +64,22 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     Ok(())
 }
 
-/// Runs `setAcl -R`. As in zkCli, it continues after a znode that the server refuses.
-fn set_acl_recursively(
-    context: &Context<'_>,
-    root: &str,
-    acl: &[Acl],
-    version: i32,
-) -> Result<(), Failure> {
-    check_acl(acl)?;
+fn parse_edit(context: &Context<'_>, arguments: &Arguments) -> Result<Edit, Failure> {
+    if arguments.parsed.has("v") || arguments.parsed.has("s") {
+        return Err(Failure::refused(
+            "-s and -v cannot be combined with --add, --remove or --dry-run",
+        ));
+    }
 
-    let mut is_complete = true;
-    walk::visit(context.session, root, false, &mut |path| {
-        match context.session.set_acl(path, acl, version) {
-            Ok(_) => {}
-            Err(error @ CallError::Keeper(..)) if !interrupt::is_pending() => {
-                // A znode that was deleted meanwhile needs no ACL.
-                is_complete &= error.is(ErrorCode::NO_NODE);
-                if context.console.is_json() {
-                    context.console.failure(&error.into());
-                } else {
-                    // zkCli prints the errors without newlines.
-                    context.console.print(&error.text());
-                }
-            }
-            Err(error) => return Err(error.into()),
-        }
-        Ok(())
-    })?;
-    if is_complete { Ok(()) } else { Err(Failure::Reported) }
+    let entries = |text: Option<&str>| -> Result<Vec<Acl>, CallError> {
+        let Some(text) = text else { return Ok(Vec::new()) };
+        let acl = parse(context, text);
+        check_acl(&acl).map(|()| acl)
+    };
+    match (arguments.switch_value("add"), arguments.switch_value("remove")) {
+        (None, None) => Ok(Edit::Replace(entries(Some(arguments.operand(2)))?)),
+        (add, remove) => Edit::entries(entries(add)?, entries(remove)?),
+    }
 }
 
 pub(super) fn add_auth(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {

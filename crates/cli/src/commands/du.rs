@@ -107,7 +107,7 @@ impl Usage {
         }
 
         let row = self.rows.last_mut().expect("the root has a row");
-        row.bytes += znode.stat.as_ref().map_or(0, |stat| stat.data_length.max(0) as u64);
+        row.bytes += znode.data_length() as u64;
         if self.counts_paths {
             row.bytes += znode.path.len() as u64;
         }

@@ -3,7 +3,7 @@
 
 use super::json_objects::{MAX_OBJECT_BYTES, Objects, ReadError};
 use crate::formats::acl;
-use crate::formats::export::{FORMAT, FORMAT_VERSION, Kind, Node};
+use crate::formats::export::{FORMAT, FORMAT_VERSION, Kind, Node, Trailer};
 use crate::formats::failure::Failure;
 use crate::formats::path::{self, PathError};
 use base64::engine::general_purpose::STANDARD;
@@ -42,7 +42,7 @@ impl Node {
     /// Returns the first id in the ACL whose password hash the server has replaced with `x`. The
     /// server masks hashes for a client that has READ but not ADMIN permission on the znode.
     pub(super) fn masked_id(&self) -> Option<&str> {
-        self.acl.iter().find(|entry| super::acl::is_masked(entry)).map(|entry| entry.id.as_str())
+        self.acl.iter().find(|entry| acl::is_masked(entry)).map(|entry| entry.id.as_str())
     }
 
     /// Parses the line of a znode.
@@ -108,7 +108,7 @@ fn parse_acl_entry(value: &Value) -> Option<Acl> {
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 
-/// Reads an export, and passes on its znodes in order. Messages contain `name`.
+/// Reads an export, and passes on its znodes in order. Returns its last line. Messages contain `name`.
 ///
 /// # Errors
 /// The file is invalid, or `each` fails.
@@ -116,7 +116,7 @@ pub(super) fn read_nodes(
     name: &str,
     source: impl Read,
     mut each: impl FnMut(Node) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+) -> Result<Trailer, Failure> {
     let unreadable = |error| match error {
         ReadError::Io(error) => {
             Failure::refused(format!("Cannot read {name}: {}", os_error_text(&error)))
@@ -137,10 +137,10 @@ pub(super) fn read_nodes(
     }
 
     let mut count = 0u64;
-    let mut has_end_marker = false;
+    let mut trailer = None;
     while let Some((line, value)) = objects.next(MAX_OBJECT_BYTES).map_err(unreadable)? {
         let invalid = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
-        if has_end_marker {
+        if trailer.is_some() {
             return Err(invalid("unexpected content after the end marker".to_owned()));
         } else if let Some(end) = value.get("end") {
             if *end != count {
@@ -149,7 +149,9 @@ pub(super) fn read_nodes(
                      lines, update that number"
                 )));
             }
-            has_end_marker = true;
+            // The quotas only cause warnings, so an edited field does not prevent the import.
+            let quotas = serde_json::from_value(value["quotas"].clone()).unwrap_or_default();
+            trailer = Some(Trailer { is_complete: value["complete"] == true, quotas });
         } else {
             let node = Node::parse(&value).map_err(|error| invalid(error.to_string()))?;
             drop(value);
@@ -158,17 +160,15 @@ pub(super) fn read_nodes(
         }
     }
 
-    if has_end_marker {
-        Ok(())
-    } else {
-        Err(Failure::refused(format!("{name} is truncated after {count} znodes: export it again")))
-    }
+    trailer.ok_or_else(|| {
+        Failure::refused(format!("{name} is truncated after {count} znodes: export it again"))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::export::{end, header};
+    use crate::formats::export::header;
     use fastrand::Rng;
     use std::io;
 
@@ -275,7 +275,7 @@ mod tests {
             nodes.push(node);
             Ok(())
         });
-        done.map(|()| nodes).map_err(|failure| failure.message())
+        done.map(|_| nodes).map_err(|failure| failure.message())
     }
 
     fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -289,7 +289,7 @@ mod tests {
             let nodes: Vec<Node> = (0..random.u64(..6)).map(|_| random_node(&mut random)).collect();
             let mut lines = vec![header("/r")];
             lines.extend(nodes.iter().map(Node::line));
-            lines.push(end(nodes.len() as u64));
+            lines.push(Trailer::default().line(nodes.len() as u64));
             let text = lines.join("\n") + "\n";
             let pretty = |line: &String| {
                 serde_json::to_string_pretty(&serde_json::from_str::<Value>(line).unwrap()).unwrap()

@@ -1,33 +1,62 @@
-//! `find`, which prints the znodes that pass all tests while it walks the tree.
+//! `find`, which prints the znodes that pass all tests while it walks the tree, or deletes them
+//! afterwards.
 
+mod acl_pattern;
 mod expression;
 mod glob;
 
 pub(super) use expression::OPTIONS;
 
 use super::admin_rpc::format_cell;
-use super::scan::Scan;
+use super::pruning::{Pruning, is_system_znode};
+use super::scan::{Scan, without_trailing_slash};
 use super::walk::Znode;
-use super::window::RequestWindow;
 use super::{Arguments, Context};
-use crate::formats::failure::{CallError, Failure};
-use crate::session::CallResult;
+use crate::formats::failure::Failure;
 use crate::terminal::interrupt;
 use expression::Expression;
-use oxkeeper_driver::client::{Operation, reply, wire_text};
-use oxkeeper_driver::{Error, Pending};
+use oxkeeper_driver::Acl;
 use oxkeeper_proto::ErrorCode;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(super) fn find(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let expression = Expression::parse(&arguments.tokens[1..], now.as_millis() as i64)?;
+    if expression.deletes {
+        return delete_matches(context, &expression);
+    }
 
     let scan = Scan::start(context, "Searching");
     let search = Search { context, scan: &scan, expression: &expression };
     scan.walk(&expression.roots, expression.max_depth, |batch| search.print_matches(batch))?;
     scan.finish()
+}
+
+fn delete_matches(context: &Context<'_>, expression: &Expression) -> Result<(), Failure> {
+    if expression.roots.iter().any(|root| is_system_znode(context, without_trailing_slash(root))) {
+        return Err(Failure::refused("-delete deletes nothing under /zookeeper."));
+    }
+    context.console.continue_without_reader();
+
+    let scan = Scan::start(context, "Searching");
+    context.session.summarize_changes("Nothing was changed".to_owned());
+    let search = Search { context, scan: &scan, expression };
+    let mut pruning = Pruning::new(context, expression.selects_ephemerals());
+    scan.walk(&expression.roots, expression.max_depth, |batch| {
+        for (znode, is_match) in search.evaluate(batch)? {
+            if is_match { pruning.select(znode) } else { pruning.keep(znode) }
+        }
+        Ok(())
+    })?;
+    let scanned = scan.finish();
+
+    let print = |path: &str| context.print_result(|| format_cell(path), || json!({"path": path}));
+    let (tally, result) = pruning.run(expression.is_dry_run, print);
+    let action = if expression.is_dry_run { "Would delete" } else { "Deleted" };
+    tally.print(context, action, "deleted", expression.is_dry_run);
+    result.and(scanned)
 }
 
 struct Search<'a> {
@@ -36,23 +65,19 @@ struct Search<'a> {
     expression: &'a Expression,
 }
 
+/// Whether each znode that was read matches, by its path; `None` if it was deleted meanwhile.
+type Changes<'z> = HashMap<&'z str, Option<bool>>;
+
 impl Search<'_> {
     fn print_matches(&self, batch: &[Znode]) -> Result<(), Failure> {
-        let mut matches = Vec::new();
-        for znode in batch {
-            if self.passes_without_value(znode) {
-                matches.push(znode);
-            }
-        }
-        if self.expression.tests_value() {
-            matches = self.filter_by_value(matches)?;
-        }
+        let mut matches = self.evaluate(batch)?;
+        matches.retain(|(_, is_match)| *is_match);
         if matches.is_empty() {
             return Ok(());
         }
 
         self.scan.print(|| {
-            for znode in matches {
+            for (znode, _) in matches {
                 interrupt::check()?;
                 self.context.print_result(|| format_cell(&znode.path), || znode_json(znode));
             }
@@ -60,9 +85,40 @@ impl Search<'_> {
         })
     }
 
-    /// Applies all tests except `-value`. Reports an unreadable znode as an error only if the
-    /// search needs its Stat, its data or its children.
-    fn passes_without_value(&self, znode: &Znode) -> bool {
+    /// Returns the znodes that still exist, and whether each passes all tests. It reads an ACL or a
+    /// value only if the cheaper tests pass.
+    fn evaluate<'z>(&self, batch: &'z [Znode]) -> Result<Vec<(&'z Znode, bool)>, Failure> {
+        let expression = self.expression;
+        let mut outcomes: Vec<_> = batch.iter().map(|it| (it, self.passes_metadata(it))).collect();
+
+        if expression.tests_acl() {
+            let mut changes = Changes::new();
+            self.context.read_acls(candidates(&outcomes), |znode, reply| {
+                let outcome = reply.map(|(acl, _)| self.passes_acl(znode, &acl));
+                changes.insert(&znode.path, self.settle(znode, outcome));
+                Ok(())
+            })?;
+            apply(&mut outcomes, &changes);
+        }
+
+        if expression.tests_value() {
+            let (empty, others): (Vec<_>, Vec<_>) =
+                candidates(&outcomes).partition(|znode| znode.data_length() == 0);
+            let outcome = Some(expression.matches_value(b""));
+            let mut changes: Changes<'_> = empty.iter().map(|it| (&*it.path, outcome)).collect();
+            self.context.read_values(others, |znode, reply| {
+                let outcome = reply.map(|value| expression.matches_value(&value));
+                changes.insert(&znode.path, self.settle(znode, outcome));
+                Ok(())
+            })?;
+            apply(&mut outcomes, &changes);
+        }
+        Ok(outcomes)
+    }
+
+    /// Applies all tests except `-acl` and `-value`. Reports an unreadable znode as an error only
+    /// if the search needs its Stat, its data or its children.
+    fn passes_metadata(&self, znode: &Znode) -> bool {
         let expression = self.expression;
         let outcome = expression.matches_metadata(znode);
         let Some(code) = znode.error else { return outcome == Some(true) };
@@ -77,53 +133,41 @@ impl Search<'_> {
         outcome == Some(true) && !lacks_value
     }
 
-    /// Reads the values of the candidates, and returns those that match.
-    fn filter_by_value<'z>(&self, candidates: Vec<&'z Znode>) -> CallResult<Vec<&'z Znode>> {
-        let mut candidates = candidates.into_iter();
-        let mut in_flight = RequestWindow::for_known_sizes();
-        let mut matches = Vec::new();
-        loop {
-            while !in_flight.is_full()
-                && let Some(znode) = candidates.next()
-            {
-                let bytes = znode.stat.as_ref().map_or(0, |stat| stat.data_length.max(0) as usize);
-                let pending = if bytes > 0 { Some(self.request_value(&znode.path)?) } else { None };
-                in_flight.push((znode, pending), bytes);
-            }
+    fn passes_acl(&self, znode: &Znode, acl: &[Acl]) -> bool {
+        self.expression.matches_acl(acl).unwrap_or_else(|| {
+            let path = format_cell(&znode.path);
+            let message = format!("Masked password hash, which needs ADMIN permission: {path}");
+            self.scan.report_failure(&Failure::refused(message));
+            false
+        })
+    }
 
-            let Some((znode, pending)) = in_flight.pop() else { return Ok(matches) };
-            let is_match = match pending {
-                Some(pending) => self.await_match(&znode.path, pending)?,
-                None => self.expression.matches_value(b""),
-            };
-            if is_match {
-                matches.push(znode);
+    /// Returns whether a znode matches after a read, or `None` if it was deleted meanwhile.
+    fn settle(&self, znode: &Znode, outcome: Result<bool, ErrorCode>) -> Option<bool> {
+        match outcome {
+            Ok(is_match) => Some(is_match),
+            Err(ErrorCode::NO_NODE) => None,
+            Err(code) => {
+                // A znode whose children are missing has been reported already.
+                if znode.error.is_none() || znode.depth == self.expression.max_depth {
+                    self.scan.report(&znode.path, code);
+                }
+                Some(false)
             }
         }
     }
+}
 
-    fn request_value(&self, path: &str) -> CallResult<Pending> {
-        self.context.session.send(&Operation::GetData { path: &wire_text(path), watch: None }, path)
-    }
+fn candidates<'z>(outcomes: &[(&'z Znode, bool)]) -> impl Iterator<Item = &'z Znode> {
+    outcomes.iter().filter(|(_, is_match)| *is_match).map(|(znode, _)| *znode)
+}
 
-    /// Waits for a value, and returns whether it matches.
-    fn await_match(&self, path: &str, pending: Pending) -> CallResult<bool> {
-        interrupt::check()?;
-        let test = || -> Result<bool, Error> {
-            let body = pending.wait()?;
-            Ok(self.expression.matches_value(reply::data(&body)?.0.unwrap_or_default()))
-        };
-
-        match test().map_err(self.context.session.error_at(path)) {
-            // The znode was deleted meanwhile.
-            Err(CallError::Keeper(ErrorCode::NO_NODE, _)) => Ok(false),
-            Err(CallError::Keeper(ErrorCode::NO_AUTH, _)) => {
-                self.scan.report(path, ErrorCode::NO_AUTH);
-                Ok(false)
-            }
-            result => result,
-        }
-    }
+fn apply(outcomes: &mut Vec<(&Znode, bool)>, changes: &Changes<'_>) {
+    outcomes.retain_mut(|(znode, is_match)| {
+        let outcome = changes.get(&*znode.path).copied().unwrap_or(Some(*is_match));
+        *is_match = outcome == Some(true);
+        outcome.is_some()
+    });
 }
 
 /// Formats a match, with the fields of its Stat that tests look at.

@@ -14,7 +14,7 @@ use oxkeeper_proto::path::{QUOTA, SYSTEM};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-const LIMITS: &str = "zookeeper_limits";
+pub(super) const LIMITS: &str = "zookeeper_limits";
 const STATISTICS: &str = "zookeeper_stats";
 
 const COUNT: &str = "count";
@@ -229,7 +229,7 @@ fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> 
         return Ok(());
     }
 
-    walk::visit(context.session, &directory, false, &mut |quota| match context
+    walk::visit(context.session, &directory, walk::Leaves::Skip, &mut |quota| match context
         .session
         .call(quota, |zk| zk.children(quota, false))
     {

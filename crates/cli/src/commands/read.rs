@@ -1,7 +1,8 @@
 //! Commands that read: `ls`, `ls2`, `get`, `stat`, `getAllChildrenNumber`, `getEphemerals`, `sync`
 //! and `version`.
 
-use super::{Arguments, Context, walk};
+use super::walk::{self, Leaves};
+use super::{Arguments, Context};
 use crate::formats::export::data_json_field;
 use crate::formats::failure::{CallError, Failure};
 use crate::formats::text;
@@ -26,7 +27,10 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
     let path = arguments.operand(1);
     let watch = arguments.parsed.has("w");
     if arguments.parsed.has("R") {
-        return walk::visit(context.session, path, watch, &mut |path| {
+        let progress = context.progress_beside_output("Listing");
+        let leaves = if watch { Leaves::Watch } else { Leaves::List };
+        return walk::visit(context.session, path, leaves, &mut |path| {
+            progress.add(1);
             context.print_result(|| path.to_owned(), || json!({"path": path}));
             Ok(())
         });

@@ -1,15 +1,15 @@
-//! The traversal that `find` and `du` share. It walks several subtrees, shows progress, and reports
+//! The traversal that `find`, `du` and `setAcl --add` share. It walks several subtrees, shows progress, and reports
 //! each unreadable znode. If there was one, the command fails after the walk.
 
 use super::Context;
-use super::walk::{DepthFirst, Znode};
+use super::walk::{Leaves, Walk, Znode};
 use crate::formats::failure::{CallError, Failure};
 use crate::formats::path;
 use crate::terminal::progress::Progress;
 use oxkeeper_proto::ErrorCode;
 use std::cell::Cell;
 
-/// A run of `find` or `du`.
+/// A run of such a command.
 pub(super) struct Scan<'a> {
     context: &'a Context<'a>,
     progress: Progress,
@@ -43,7 +43,7 @@ impl<'a> Scan<'a> {
         }
 
         for root in roots {
-            let mut walk = DepthFirst::new(self.context.session, root, max_depth);
+            let mut walk = Walk::new(self.context.session, root, max_depth, Leaves::Skip);
             while let Some(batch) = walk.next_batch()? {
                 if batch.first().is_some_and(|znode| znode.error == Some(ErrorCode::NO_NODE)) {
                     self.report(root, ErrorCode::NO_NODE);
@@ -58,9 +58,13 @@ impl<'a> Scan<'a> {
 
     /// Reports a znode that cannot be read.
     pub(super) fn report(&self, path: &str, code: ErrorCode) {
+        self.report_failure(&CallError::Keeper(code, Some(path.to_owned())).into());
+    }
+
+    /// Reports a znode of which a part cannot be read.
+    pub(super) fn report_failure(&self, failure: &Failure) {
         self.unreadable.set(self.unreadable.get() + 1);
-        let failure = Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-        self.progress.suspend(|| self.context.console.failure(&failure));
+        self.progress.suspend(|| self.context.console.failure(failure));
     }
 
     /// Runs `print` above the progress line, and flushes its output.
@@ -90,7 +94,7 @@ impl<'a> Scan<'a> {
 }
 
 /// Unix's `find` and `du` accept `/app/` for `/app`.
-fn without_trailing_slash(root: &str) -> &str {
+pub(super) fn without_trailing_slash(root: &str) -> &str {
     root.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(root)
 }
 

@@ -7,7 +7,7 @@
 use super::Context;
 use crate::formats::export::Kind;
 use crate::formats::failure::{CallError, Failure};
-use crate::session::{ANY_VERSION, NO_TTL};
+use crate::session::{ANY_VERSION, NO_TTL, Session};
 use crate::terminal::interrupt;
 use crate::terminal::progress::Progress;
 use oxkeeper_driver::Pending;
@@ -15,13 +15,15 @@ use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{AclRef, CreateMode, MultiOp, Operation, wire_text};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, perms};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The limit on temporary children for all parents together, unless `import -s` removes it.
 /// Creating this many takes several seconds and about 100 MB of transaction log.
 pub(super) const MAX_CHILDREN: u64 = 1_000_000;
-const READS_IN_FLIGHT: usize = 256;
-const MULTIS_IN_FLIGHT: usize = 4;
+const REQUESTS_IN_FLIGHT: usize = 256;
+/// The temporary children of all multis in flight.
+const CHILDREN_IN_FLIGHT: u64 = 4000;
 const MAX_CHILDREN_PER_MULTI: usize = 1000;
 /// The approximate length of a multi, which all servers accept.
 const MULTI_BYTES: usize = 250_000;
@@ -127,21 +129,34 @@ impl SequenceCounters {
         let (mut deficits, mut lagging) = self.read_counters(context)?;
         deficits.sort();
 
-        let progress = Progress::znodes("Restoring sequence counters", None);
-        let mut left = max_children;
-        for Deficit { missing, path, target } in deficits {
-            let error = if missing > left {
-                None
-            } else {
-                raise(context, &path, missing, &progress).err().map(Failure::from)
-            };
+        let mut raiser = Raiser {
+            session: context.session,
+            progress: Progress::znodes("Restoring sequence counters", None),
+            in_flight: VecDeque::new(),
+            errors: BTreeMap::new(),
+            left: max_children,
+        };
+        let mut is_over_limit = vec![false; deficits.len()];
+        for (deficit, is_over_limit) in deficits.iter().zip(&mut is_over_limit) {
+            // A parent that fails returns its share of the limit.
+            if deficit.missing > raiser.left {
+                raiser.await_all();
+            }
+            *is_over_limit = deficit.missing > raiser.left;
+            if !*is_over_limit {
+                raiser.raise(deficit);
+            }
             interrupt::check()?;
+        }
+        raiser.await_all();
+        interrupt::check()?;
 
-            if missing > left || error.is_some() {
-                let next = Some(u64::from(target) - missing);
-                lagging.push(LaggingCounter { path, next, target, error });
-            } else {
-                left -= missing;
+        for (Deficit { missing, path, target }, is_over_limit) in deficits.iter().zip(is_over_limit)
+        {
+            let error = raiser.errors.remove(path.as_str()).map(Failure::from);
+            if is_over_limit || error.is_some() {
+                let next = Some(u64::from(*target) - missing);
+                lagging.push(LaggingCounter { path: path.clone(), next, target: *target, error });
             }
         }
         Ok(lagging)
@@ -160,7 +175,7 @@ impl SequenceCounters {
         let mut targets = self.targets().map(|(path, target)| (path.to_owned(), target));
         loop {
             interrupt::check()?;
-            if in_flight.len() < READS_IN_FLIGHT
+            if in_flight.len() < REQUESTS_IN_FLIGHT
                 && let Some((path, target)) = targets.next()
             {
                 let pending = session
@@ -216,53 +231,91 @@ pub(super) fn children_created(stat: &Stat) -> u64 {
     twice as u64 / 2
 }
 
-/// Raises the counter of a parent by creating and deleting `count` children.
-fn raise(
-    context: &Context<'_>,
-    parent: &str,
-    count: u64,
-    progress: &Progress,
-) -> Result<(), CallError> {
-    let child = format!("{}/oxkeeper-import", if parent == "/" { "" } else { parent });
-    let path = wire_text(&child);
-    let open = [AclRef { perms: perms::ALL, scheme: b"world", id: b"anyone" }];
-    let pair = [
-        MultiOp::Create {
-            path: &path,
-            data: None,
-            acl: Some(&open),
-            mode: CreateMode::PERSISTENT,
-            ttl_ms: NO_TTL,
-            with_stat: false,
-        },
-        MultiOp::Delete { path: &path, version: ANY_VERSION },
-    ];
-    let per_multi =
-        (MULTI_BYTES / (2 * path.len() + PAIR_OVERHEAD_BYTES)).clamp(1, MAX_CHILDREN_PER_MULTI);
-    let operations = pair.repeat(per_multi);
+/// Raises counters, with the multis of many parents in flight.
+struct Raiser<'a> {
+    session: &'a Session,
+    progress: Progress,
+    /// Each multi, with its parent and the number of its children.
+    in_flight: VecDeque<(&'a Deficit, u64, Pending)>,
+    /// The first error of each parent.
+    errors: BTreeMap<&'a str, CallError>,
+    /// The number of children that may still be created.
+    left: u64,
+}
 
-    let mut left = count;
-    let mut sent: VecDeque<Pending> = VecDeque::new();
-    loop {
-        if left > 0 && sent.len() < MULTIS_IN_FLIGHT && !interrupt::is_pending() {
-            let children = left.min(per_multi as u64);
-            left -= children;
-            progress.add(children);
-            let multi = Operation::Multi(&operations[..2 * children as usize]);
-            sent.push_back(context.session.send(&multi, parent)?);
-            continue;
+impl<'a> Raiser<'a> {
+    /// Sends the multis that create and delete the missing children of a parent.
+    fn raise(&mut self, deficit: &'a Deficit) {
+        self.left -= deficit.missing;
+        let parent = deficit.path.as_str();
+        let child = format!("{}/oxkeeper-import", if parent == "/" { "" } else { parent });
+        let path = wire_text(&child);
+        let open = [AclRef { perms: perms::ALL, scheme: b"world", id: b"anyone" }];
+        let pair = [
+            MultiOp::Create {
+                path: &path,
+                data: None,
+                acl: Some(&open),
+                mode: CreateMode::PERSISTENT,
+                ttl_ms: NO_TTL,
+                with_stat: false,
+            },
+            MultiOp::Delete { path: &path, version: ANY_VERSION },
+        ];
+        let per_multi =
+            (MULTI_BYTES / (2 * path.len() + PAIR_OVERHEAD_BYTES)).clamp(1, MAX_CHILDREN_PER_MULTI);
+
+        let mut missing = deficit.missing;
+        while missing > 0 && !self.errors.contains_key(parent) {
+            if self.is_full() {
+                self.await_oldest();
+                continue;
+            }
+
+            let children = missing.min(per_multi as u64);
+            missing -= children;
+            match self.session.send(&Operation::Multi(&pair.repeat(children as usize)), parent) {
+                Ok(pending) => self.in_flight.push_back((deficit, children, pending)),
+                Err(error) => self.fail(deficit, error),
+            }
         }
+    }
 
-        let Some(pending) = sent.pop_front() else { return Ok(()) };
-        let body = pending.wait().map_err(context.session.error_at(parent))?;
-        if let Some(code) = multi_error(&body) {
-            return Err(CallError::Keeper(code, Some(parent.to_owned())));
+    fn is_full(&self) -> bool {
+        let children: u64 = self.in_flight.iter().map(|(_, children, _)| children).sum();
+        self.in_flight.len() >= REQUESTS_IN_FLIGHT || children >= CHILDREN_IN_FLIGHT
+    }
+
+    fn await_all(&mut self) {
+        while !self.in_flight.is_empty() {
+            self.await_oldest();
+        }
+    }
+
+    fn await_oldest(&mut self) {
+        let Some((deficit, children, pending)) = self.in_flight.pop_front() else { return };
+        self.progress.add(children);
+        let error = match pending.wait() {
+            Ok(body) => {
+                multi_error(&body).map(|code| CallError::Keeper(code, Some(deficit.path.clone())))
+            }
+            Err(error) => Some(self.session.error_at(&deficit.path)(error)),
+        };
+        if let Some(error) = error {
+            self.fail(deficit, error);
+        }
+    }
+
+    fn fail(&mut self, deficit: &'a Deficit, error: CallError) {
+        if let Entry::Vacant(entry) = self.errors.entry(&deficit.path) {
+            entry.insert(error);
+            self.left += deficit.missing;
         }
     }
 }
 
 /// Returns why a multi has failed, if it has.
-fn multi_error(body: &[u8]) -> Option<ErrorCode> {
+pub(super) fn multi_error(body: &[u8]) -> Option<ErrorCode> {
     let Ok(results) = reply::multi(body) else { return Some(ErrorCode::MARSHALLING_ERROR) };
     results.into_iter().rev().find_map(|result| match result {
         // The operations before the failed one report OK, and those after it RuntimeInconsistency.

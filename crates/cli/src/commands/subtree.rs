@@ -8,13 +8,15 @@ mod clickhouse;
 mod exporter;
 mod import;
 mod plan;
+mod quotas;
 mod report;
+mod surplus;
 mod target;
 
 pub(super) use exporter::export;
 pub(super) use import::import;
 
-use super::walk::{DepthFirst, Znode};
+use super::walk::{Leaves, Walk, Znode};
 use super::{Arguments, Context};
 use crate::formats::export::{Kind, Node};
 use crate::formats::failure::{CallError, Failure};
@@ -39,7 +41,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
 
     let mut count = 0u64;
     let mut is_last = Vec::new();
-    let mut walk = DepthFirst::new(context.session, root, depth);
+    let mut walk = Walk::new(context.session, root, depth, Leaves::Skip);
     while let Some(batch) = walk.next_batch()? {
         for znode in batch {
             interrupt::check()?;
@@ -118,7 +120,12 @@ fn file_failure(what: &str, file: &str, error: &io::Error) -> Failure {
 
 /// Returns the path that an exported znode gets when it is imported into `root`.
 fn target_path(root: &str, node: &Node) -> String {
-    match (root, node.path.as_str()) {
+    join(root, &node.path)
+}
+
+/// Appends an export's relative path to `root`.
+fn join(root: &str, relative: &str) -> String {
+    match (root, relative) {
         (root, "") => root.to_owned(),
         ("/", below) => below.to_owned(),
         (root, below) => format!("{root}{below}"),

@@ -79,6 +79,7 @@ const GET: &[CliOption] = &[
     flag("x", "Output data in hexdump format"),
 ];
 const VALUE: CliOption = flag("value", "Print only the raw data, for scripts and files");
+const DRY_RUN: CliOption = flag("dry-run", "Print what would change, and change nothing");
 const MASKED: CliOption = flag("m", "Accept ACLs with masked hashes, which no password matches");
 const SET: &[CliOption] = &[
     flag("s", "Print znode stats additionally"),
@@ -321,19 +322,26 @@ pub(super) const ZKCLI_COMMANDS: &[Command] = &[
             write::set,
         )
     },
-    change(
-        "setAcl",
-        "Set the ACL of a znode",
-        "[-s] [-v version] [-R] path acl",
-        "setAcl /app digest:ops:HASH:cdrwa,world:anyone:r",
-        &[
-            STAT,
-            value("v", "Fail unless the ACL has this version"),
-            flag("R", "Also set the ACL of all descendants"),
+    Command {
+        switches: &[
+            value("add", "Instead of acl: grant these permissions, and keep the other entries"),
+            value("remove", "Instead of acl: revoke these permissions; scheme:id: revokes all"),
+            DRY_RUN,
         ],
-        Arity::Between(3, 3),
-        acl::set_acl,
-    ),
+        ..change(
+            "setAcl",
+            "Set the ACL of a znode",
+            "[-s] [-v version] [-R] path acl",
+            "setAcl /app digest:ops:HASH:cdrwa,world:anyone:r",
+            &[
+                STAT,
+                value("v", "Fail unless the ACL has this version"),
+                flag("R", "Also set the ACL of all descendants"),
+            ],
+            Arity::Between(3, 3),
+            acl::set_acl,
+        )
+    },
     Command {
         options: OptionTable { rows: SET_QUOTA, exclusivity: Exclusivity::ExactlyOne },
         option_help: &[
@@ -445,17 +453,20 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
             du::du,
         )
     },
-    command(
-        "find",
-        "Print the znodes that pass all tests of name, value, size, age or ephemeral owner",
-        "[path...] [-name glob] [-iname glob] [-path glob] [-value text] [-size n] [-mtime n] \
-         [-mmin n] [-ctime n] [-cmin n] [-ephemeral] [-owner session] [-not] [-maxdepth levels] \
-         [-mindepth levels]",
-        "find /app -name 'lock-*' -mmin +60",
-        find::OPTIONS,
-        Arity::Ignored,
-        find::find,
-    ),
+    Command {
+        switches: &[DRY_RUN],
+        ..command(
+            "find",
+            "Print or delete the znodes that pass all tests of name, value, size, age, ACL or owner",
+            "[path...] [-name glob] [-iname glob] [-path glob] [-value text] [-size n] [-empty] \
+             [-mtime n] [-mmin n] [-ctime n] [-cmin n] [-acl entry] [-ephemeral] [-owner session] \
+             [-not] [-maxdepth levels] [-mindepth levels] [-delete [--dry-run]]",
+            "find /app -name 'lock-*' -mmin +60",
+            find::OPTIONS,
+            Arity::Ignored,
+            find::find,
+        )
+    },
     Command {
         explains_options: true,
         ..change(
@@ -472,7 +483,7 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         explains_options: true,
         ..change(
             "export",
-            "Write a subtree as JSON",
+            "Write a subtree as JSON to a file, or to standard output without one or with -",
             "[-e] [-m] path [file]",
             "export /app app.json",
             &[flag("e", "Include ephemeral znodes (import skips them)"), MASKED],
@@ -483,7 +494,8 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
     Command {
         explains_options: true,
         switches: &[
-            flag("dry-run", "Print what would change, and change nothing"),
+            flag("delete", "Also delete the znodes that the file lacks, except ephemeral ones"),
+            DRY_RUN,
             flag("keep-acls", "Neither compare nor replace the ACLs of znodes that exist"),
             flag("skip-existing", "Create only the missing znodes, and keep those that exist"),
             flag(
@@ -494,11 +506,11 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         ..change(
             "import",
             "Import an exported subtree",
-            "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] \
-             file path",
+            "[-f] [-m] [-n] [-s] [--delete] [--dry-run] [--keep-acls] [--skip-existing] \
+             [--skip-keeper] file path",
             "import --dry-run app.json /app",
             &[
-                flag("f", "Replace the data and ACLs of existing znodes"),
+                flag("f", "Replace the data and ACLs of existing znodes where they differ"),
                 MASKED,
                 flag("n", "Use the open ACL (world:anyone) instead of the exported ACLs"),
                 flag(

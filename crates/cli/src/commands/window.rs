@@ -1,4 +1,4 @@
-//! The request window of `export`, `import` and `find -value`. It limits pipelined requests by
+//! The request window of the commands for subtrees. It limits pipelined requests by
 //! count and by bytes, so that large znodes do not exhaust memory.
 
 use std::collections::VecDeque;

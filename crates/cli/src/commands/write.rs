@@ -111,7 +111,7 @@ fn nearest_acl(session: &Session, path: &str) -> CallResult<Option<Vec<Acl>>> {
     for (end, _) in path.rmatch_indices('/') {
         let ancestor = &path[..end.max(1)];
         match session.call(ancestor, |zk| zk.get_acl(ancestor)) {
-            Ok((acl, _)) if acl.iter().any(super::acl::is_masked) => break,
+            Ok((acl, _)) if acl.iter().any(crate::formats::acl::is_masked) => break,
             Ok((acl, _)) => return Ok(Some(acl)),
             Err(error) if error.is(ErrorCode::NO_NODE) => {}
             Err(error) if error.is(ErrorCode::NO_AUTH) => break,

@@ -1,8 +1,10 @@
 //! Parses ACLs in zkCli's form, `scheme:id:permissions,...`. An id may contain colons. Unlike in
 //! zkCli, an `x509` subject may also contain commas.
 
-use crate::formats::text::{PERMISSIONS, java_split};
-use oxkeeper_driver::Acl;
+use crate::formats::text::{self, PERMISSIONS, java_split};
+use oxkeeper_driver::client::reply;
+use oxkeeper_driver::{Acl, Error};
+use oxkeeper_proto::records::Stat;
 
 /// Parses an ACL.
 ///
@@ -27,6 +29,38 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Acl>, Vec<String>> {
         acl.push(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() });
     }
     if errors.is_empty() { Ok(acl) } else { Err(errors) }
+}
+
+/// Formats an ACL as [`parse`] reads it.
+pub(crate) fn format(acl: &[Acl]) -> String {
+    let entry =
+        |Acl { scheme, id, perms }: &Acl| format!("{scheme}:{id}:{}", text::permissions(*perms));
+    acl.iter().map(entry).collect::<Vec<_>>().join(",")
+}
+
+/// Decodes the reply to getACL.
+pub(crate) fn decode(body: &[u8]) -> Result<(Vec<Acl>, Stat), Error> {
+    let (entries, stat) = reply::acl(body)?;
+    let acl = entries.iter().map(|entry| Acl {
+        perms: entry.perms,
+        scheme: text::data(entry.scheme).into_owned(),
+        id: text::data(entry.id).into_owned(),
+    });
+    Ok((acl.collect(), stat))
+}
+
+/// Returns whether the server has hidden the password hash, as it does without ADMIN permission.
+pub(crate) fn is_masked(entry: &Acl) -> bool {
+    entry.scheme == "digest" && entry.id.ends_with(":x")
+}
+
+/// Splits a digest id into the user and the hash. A missing hash or `*` stands for any, and is
+/// returned as `None`.
+pub(crate) fn split_digest(id: &str) -> (&str, Option<&str>) {
+    match id.split_once(':') {
+        Some((user, hash)) => (user, (hash != "*").then_some(hash)),
+        None => (id, None),
+    }
 }
 
 /// Returns the bit of a permission's letter.

@@ -4,13 +4,14 @@
 //! The first line identifies the format, and the last one has the number of znodes, so that an
 //! incomplete file is not imported. Paths are relative to the exported znode, whose path is empty.
 
-use crate::formats::text;
+use crate::formats::{path, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
 use oxkeeper_proto::path::SYSTEM;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// Name and version of the format in the first line.
 pub(crate) const FORMAT: &str = "oxkeeper-export";
@@ -81,9 +82,30 @@ pub fn header(root: &str) -> String {
     json!({"format": FORMAT, "version": FORMAT_VERSION, "root": root}).to_string()
 }
 
-/// Returns the last line.
-pub fn end(count: u64) -> String {
-    json!({"end": count}).to_string()
+/// The limits of quotas as the server stores them, by relative path.
+pub type Quotas = BTreeMap<String, String>;
+
+/// What the last line says about an export, apart from the number of znodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trailer {
+    /// Whether the file has the whole subtree, so that an import may delete the znodes that it lacks.
+    pub is_complete: bool,
+    pub quotas: Quotas,
+}
+
+impl Trailer {
+    /// Formats the last line of an export of `count` znodes.
+    pub fn line(&self, count: u64) -> String {
+        let mut object = json!({"end": count});
+        // A file without even its root describes no subtree.
+        if self.is_complete && count > 0 {
+            object["complete"] = true.into();
+        }
+        if !self.quotas.is_empty() {
+            object["quotas"] = json!(self.quotas);
+        }
+        text::escape_controls(&object.to_string())
+    }
 }
 
 /// Returns the path of a znode relative to the exported one.
@@ -94,9 +116,7 @@ pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
 /// Returns whether an export of `root` omits `path` because it is in `/zookeeper`, which does not
 /// belong in another ensemble. Nothing is omitted if `root` itself begins with `/zookeeper`.
 pub fn is_system_znode(root: &str, path: &str) -> bool {
-    let below =
-        path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    below && !root.starts_with(SYSTEM)
+    path::is_within(path, SYSTEM) && !root.starts_with(SYSTEM)
 }
 
 /// Returns data as a field of a JSON object: as text if it is UTF-8, otherwise in base64.

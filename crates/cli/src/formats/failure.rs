@@ -140,6 +140,21 @@ impl CallError {
             || self.is(ABANDONED)
     }
 
+    /// Returns the code if the error concerns only the znode that was read, so that a walk can
+    /// continue. BadArguments means that the server has a name that clients may not send.
+    ///
+    /// # Errors
+    /// Any other error, unchanged.
+    pub(crate) fn into_unreadable(self) -> Result<ErrorCode, Self> {
+        match self {
+            Self::Keeper(
+                code @ (ErrorCode::NO_NODE | ErrorCode::NO_AUTH | ErrorCode::BAD_ARGUMENTS),
+                _,
+            ) => Ok(code),
+            error => Err(error),
+        }
+    }
+
     /// Returns the message of Java's exception.
     pub(crate) fn text(&self) -> String {
         match self {

@@ -82,6 +82,16 @@ pub(crate) fn child(parent: &str, name: &str) -> String {
     format!("{parent}/{name}")
 }
 
+/// Returns the path of the parent. The root is its own parent.
+pub(crate) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map(|(parent, _)| parent).filter(|path| !path.is_empty()).unwrap_or("/")
+}
+
+/// Returns whether `path` is `top` or below it. `top` must not be the root.
+pub(crate) fn is_within(path: &str, top: &str) -> bool {
+    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

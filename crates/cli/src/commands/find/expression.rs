@@ -3,12 +3,13 @@
 //! zkCli's option parser does not fit: it keeps only the first of repeated options, and removes
 //! quotes from values.
 
+use super::acl_pattern::AclPattern;
 use super::glob::Glob;
 use crate::commands::scan::{invalid_value, parse_depth};
 use crate::commands::walk::Znode;
-use crate::formats::export::Kind;
 use crate::formats::failure::Failure;
 use memchr::memmem;
+use oxkeeper_driver::Acl;
 use oxkeeper_java_text::commons_cli::{CliOption, ParseError};
 use oxkeeper_proto::SessionId;
 use std::ops::RangeInclusive;
@@ -20,6 +21,7 @@ pub(crate) const OPTIONS: &[CliOption] = &[
     CliOption::with_value("path", "Like -name, for the whole path"),
     CliOption::with_value("value", "Match data that contains this text; it is not a pattern"),
     CliOption::with_value("size", "Match n bytes of data, more (+n) or less (-n); units k, M, G"),
+    CliOption::flag("empty", "Match znodes without children and data"),
     CliOption::with_value(
         "mtime",
         "Match data set n whole days ago, +n or -n; units s, m, h, d, w",
@@ -27,11 +29,19 @@ pub(crate) const OPTIONS: &[CliOption] = &[
     CliOption::with_value("mmin", "Match data set n minutes ago, +n or -n"),
     CliOption::with_value("ctime", "Like -mtime, for the creation of the znode"),
     CliOption::with_value("cmin", "Like -mmin, for the creation of the znode"),
+    CliOption::with_value(
+        "acl",
+        "Match an entry scheme:id:perms with all these perms, or any with /perms",
+    ),
     CliOption::flag("ephemeral", "Match the ephemeral znodes of any session"),
     CliOption::with_value("owner", "Match the ephemeral znodes of this session"),
     CliOption::flag("not", "Negate the next test; ! does the same"),
     CliOption::with_value("maxdepth", "Descend at most this many levels below the path"),
     CliOption::with_value("mindepth", "Print only znodes at least this many levels below the path"),
+    CliOption::flag(
+        "delete",
+        "Delete and print the matches, children first; needs a path and a test",
+    ),
 ];
 
 const MINUTE_MS: i64 = 60_000;
@@ -50,6 +60,9 @@ pub(super) struct Expression {
     pub roots: Vec<String>,
     pub max_depth: usize,
     min_depth: usize,
+    /// Whether `-delete` was given.
+    pub deletes: bool,
+    pub is_dry_run: bool,
     /// Each test, with the result that it must have for a match: false after `-not`, otherwise
     /// true.
     tests: Vec<(Test, bool)>,
@@ -64,6 +77,8 @@ enum Test {
     Size(RangeInclusive<i64>),
     ModifiedMsAgo(RangeInclusive<i64>),
     CreatedMsAgo(RangeInclusive<i64>),
+    Empty,
+    Acl(Box<AclPattern>),
     Ephemeral,
     Owner(SessionId),
 }
@@ -78,11 +93,14 @@ impl Expression {
             roots: Vec::new(),
             max_depth: usize::MAX,
             min_depth: 0,
+            deletes: false,
+            is_dry_run: false,
             tests: Vec::new(),
             now_ms,
         };
 
         let mut is_negated = false;
+        let mut depths = Vec::new();
         let mut tokens = tokens.iter().map(String::as_str);
         while let Some(token) = tokens.next() {
             match token {
@@ -92,16 +110,20 @@ impl Expression {
                 }
                 // These are the defaults of Unix's find.
                 "-a" | "-and" | "-print" => {}
+                "-delete" => expression.deletes = true,
+                "--dry-run" => expression.is_dry_run = true,
                 // A later path is probably the rest of a pattern that a Unix shell has expanded.
                 _ if token.starts_with('/') && expression.tests.is_empty() => {
                     expression.roots.push(token.to_owned());
                 }
                 _ => match take_value(token, &mut tokens)? {
                     value if token == "-maxdepth" => {
-                        expression.max_depth = parse_depth(token, value)?
+                        expression.max_depth = parse_depth(token, value)?;
+                        depths.push((token, expression.max_depth));
                     }
                     value if token == "-mindepth" => {
-                        expression.min_depth = parse_depth(token, value)?
+                        expression.min_depth = parse_depth(token, value)?;
+                        depths.push((token, expression.min_depth));
                     }
                     value => {
                         let test = Test::parse(token, value)?;
@@ -119,10 +141,35 @@ impl Expression {
         if is_negated {
             return Err(Failure::refused("-not must be followed by a test. See `help find`."));
         }
+        expression.check_deletion(&depths)?;
         Ok(expression)
     }
 
-    /// Applies all tests but those of the value. Returns `None` if the outcome depends on a Stat
+    /// Refuses a deletion that may be larger than intended. `depths` has each depth option.
+    fn check_deletion(&self, depths: &[(&str, usize)]) -> Result<(), Failure> {
+        let is_contradicted = |(option, depth): &(&str, usize)| {
+            depths.iter().any(|(other, other_depth)| other == option && other_depth != depth)
+        };
+        let problem = if !self.deletes {
+            self.is_dry_run.then_some("--dry-run needs -delete")
+        } else if self.roots.is_empty() {
+            Some("-delete needs an explicit path")
+        } else if self.tests.is_empty() {
+            Some("-delete needs a test other than a depth limit; `deleteall` deletes a subtree")
+        } else if depths.iter().any(is_contradicted) {
+            Some("With -delete, a depth limit may be given only once")
+        } else {
+            None
+        };
+        problem.map_or(Ok(()), |it| Err(Failure::refused(format!("{it}. See `help find`."))))
+    }
+
+    /// Returns whether a test asks for ephemeral znodes, which `-delete` otherwise keeps.
+    pub(super) fn selects_ephemerals(&self) -> bool {
+        self.tests.iter().any(|test| matches!(test, (Test::Ephemeral | Test::Owner(_), true)))
+    }
+
+    /// Applies all tests but those of the value and the ACL. Returns `None` if the outcome depends on a Stat
     /// that could not be read.
     pub(super) fn matches_metadata(&self, znode: &Znode) -> Option<bool> {
         if znode.depth < self.min_depth {
@@ -134,15 +181,14 @@ impl Expression {
         let mut is_known = true;
         for (test, expected) in &self.tests {
             let outcome = match test {
-                Test::Value(_) => continue,
+                Test::Value(_) | Test::Acl(_) => continue,
+                Test::Empty => stat.map(|stat| stat.data_length == 0 && stat.num_children == 0),
                 Test::Name(glob) => Some(glob.matches(znode.name())),
                 Test::Path(glob) => Some(glob.matches(&znode.path)),
                 Test::Size(range) => stat.map(|stat| range.contains(&stat.data_length.into())),
                 Test::ModifiedMsAgo(range) => stat.map(|stat| range.contains(&age_ms(stat.mtime))),
                 Test::CreatedMsAgo(range) => stat.map(|stat| range.contains(&age_ms(stat.ctime))),
-                Test::Ephemeral => {
-                    stat.map(|stat| matches!(Kind::of(stat.ephemeral_owner), Kind::Ephemeral(_)))
-                }
+                Test::Ephemeral => stat.map(|_| znode.is_ephemeral()),
                 Test::Owner(session) => stat.map(|stat| stat.ephemeral_owner == session.0),
             };
 
@@ -157,6 +203,25 @@ impl Expression {
     /// Returns whether a test needs the value.
     pub(super) fn tests_value(&self) -> bool {
         self.tests.iter().any(|(test, _)| matches!(test, Test::Value(_)))
+    }
+
+    /// Returns whether a test needs the ACL.
+    pub(super) fn tests_acl(&self) -> bool {
+        self.tests.iter().any(|(test, _)| matches!(test, Test::Acl(_)))
+    }
+
+    /// Applies the tests of the ACL. Returns `None` if the outcome depends on a masked hash.
+    pub(super) fn matches_acl(&self, acl: &[Acl]) -> Option<bool> {
+        let mut is_known = true;
+        for (test, expected) in &self.tests {
+            let Test::Acl(pattern) = test else { continue };
+            let outcome = pattern.matches(acl);
+            if outcome == Some(!expected) {
+                return Some(false);
+            }
+            is_known &= outcome.is_some();
+        }
+        is_known.then_some(true)
     }
 
     /// Applies the tests of the value, which need not be text.
@@ -209,6 +274,11 @@ impl Test {
             "-ctime" => (parse_days(value).map(Self::CreatedMsAgo), DAYS),
             "-mmin" => (minutes().map(Self::ModifiedMsAgo), MINUTES),
             "-cmin" => (minutes().map(Self::CreatedMsAgo), MINUTES),
+            "-empty" => return Ok(Self::Empty),
+            "-acl" => (
+                AclPattern::parse(value).map(Box::new).map(Self::Acl),
+                "one entry, such as world:anyone:w",
+            ),
             "-ephemeral" => return Ok(Self::Ephemeral),
             "-owner" => {
                 // 0 is the owner of every persistent znode, so it would select all of them.
@@ -258,7 +328,8 @@ mod tests {
     }
 
     fn outcome(line: &str, stat: Option<Stat>) -> Option<bool> {
-        let znode = Znode { path: "/a/b".to_owned(), depth: 2, is_last: true, stat, error: None };
+        let mut znode = Znode::new("/a/b".to_owned(), 2, true);
+        znode.stat = stat;
         parse(line).expect(line).matches_metadata(&znode)
     }
 
@@ -326,6 +397,7 @@ mod tests {
             ("-size 0 -name a", Some(false)),
             ("-size 0 -name b", None),
             ("-not -ephemeral", None),
+            ("-not -empty", None),
         ] {
             assert_eq!(outcome(line, None), expected, "{line}");
         }
@@ -342,8 +414,12 @@ mod tests {
     #[test]
     fn every_option_of_the_help_is_accepted() {
         for row in OPTIONS {
-            let value = if row.has_value() { "1" } else { "" };
-            assert!(parse(&format!("-{} {value} -name a", row.name)).is_ok(), "{}", row.name);
+            let value = match row.name {
+                "acl" => "ip:1:r",
+                _ if row.has_value() => "1",
+                _ => "",
+            };
+            assert!(parse(&format!("/a -{} {value} -name a", row.name)).is_ok(), "{}", row.name);
         }
     }
 
@@ -351,7 +427,12 @@ mod tests {
     fn invalid_arguments_are_rejected() {
         for (line, start) in [
             ("app", "Unexpected argument: `app`"),
-            ("/ -delete", "Unrecognized option: -delete"),
+            ("/ -mindepth 1 -delete", "-delete needs a test"),
+            ("-empty -delete", "-delete needs an explicit path"),
+            ("/ -empty ! -delete", "-not must be followed by a test"),
+            ("/ -empty -maxdepth 1 -maxdepth 2 -delete", "With -delete, a depth limit"),
+            ("/ -empty --dry-run", "--dry-run needs -delete"),
+            ("-acl world:anyone", "Invalid value for -acl"),
             ("-name a -o -name b", "Unrecognized option: -o"),
             ("-name", "Missing argument for option: name"),
             ("-name [z-a]", "Invalid value for -name"),

@@ -4,8 +4,7 @@
 use super::target_path;
 use crate::commands::Context;
 use crate::formats::export::Node;
-use crate::formats::failure::Failure;
-use crate::formats::text;
+use crate::formats::path;
 use crate::terminal::progress::Progress;
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
@@ -25,20 +24,18 @@ pub(super) struct KeeperFilter<'a> {
 }
 
 impl<'a> KeeperFilter<'a> {
-    pub(super) fn new(context: &'a Context<'a>, root: &str, skips: bool) -> Result<Self, Failure> {
-        let chroot = context.session.call(root, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
-        let server_root = match (&*text::data(&chroot), root) {
-            (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
-            (chroot, root) => format!("{chroot}{root}"),
-        };
-        Ok(Self { context, server_root, skips, skipped: 0 })
+    pub(super) fn new(context: &'a Context<'a>, root: &str, skips: bool) -> Self {
+        Self { context, server_root: context.target.server_path(root), skips, skipped: 0 }
     }
 
     /// Returns whether a znode is to be imported.
     pub(super) fn includes(&self, node: &Node) -> bool {
-        let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
-        !self.skips
-            || !target_path(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
+        !self.skips || !path::is_within(&target_path(&self.server_root, node), ROOT)
+    }
+
+    /// Returns whether the import leaves the znode at this path of the client alone.
+    pub(super) fn skips(&self, path: &str) -> bool {
+        self.skips && path::is_within(&self.context.target.server_path(path), ROOT)
     }
 
     /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.

@@ -1,19 +1,19 @@
 //! `export`, which reads a subtree with many requests in flight and writes a line for each znode.
 
-use super::file_failure;
 use super::target::Target;
+use super::{file_failure, quotas};
 use crate::commands::sequences::children_created;
 use crate::commands::window::RequestWindow;
 use crate::commands::{Arguments, Context, walk};
-use crate::formats::export::{self, Kind, Node};
+use crate::formats::export::{self, Kind, Node, Trailer};
 use crate::formats::failure::{CallError, Failure};
-use crate::formats::path;
 use crate::formats::text;
+use crate::formats::{acl, path};
 use crate::terminal::files::{self, Interruptible};
 use crate::terminal::interrupt;
 use crate::terminal::progress::Progress;
+use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
-use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_proto::ErrorCode;
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
@@ -23,7 +23,7 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
 
-    let file = arguments.parsed.operands.get(2);
+    let file = arguments.parsed.operands.get(2).filter(|file| *file != "-");
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
         Some(file) => {
@@ -50,12 +50,11 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     };
     exporter.write_line(export::header(root))?;
 
-    let progress = if file.is_none() && context.console.prints_to_terminal {
-        Progress::hidden()
-    } else {
-        Progress::znodes("Exporting", None)
+    let progress = match file {
+        Some(_) => Progress::znodes("Exporting", None),
+        None => context.progress_beside_output("Exporting"),
     };
-    walk::visit(context.session, root, false, &mut |path| {
+    walk::visit(context.session, root, walk::Leaves::Skip, &mut |path| {
         progress.add(1);
         if export::is_system_znode(root, path) { Ok(()) } else { exporter.request_znode(path) }
     })?;
@@ -64,7 +63,8 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     }
 
     let count = exporter.count;
-    exporter.write_line(export::end(count))?;
+    let trailer = Trailer { is_complete: true, quotas: quotas::read(context, root)? };
+    exporter.write_line(trailer.line(count))?;
     out.flush()
         .and_then(|()| target.map_or_else(files::sync_stdout, Target::keep))
         .map_err(|error| file_failure("write", name, &error))?;
@@ -137,20 +137,12 @@ impl Exporter<'_> {
 
         let malformed = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
         let (data, stat) = reply::data(&data).map_err(malformed)?;
-        let (entries, _) = reply::acl(&acl).map_err(malformed)?;
+        let (entries, _) = acl::decode(&acl).map_err(&error_at)?;
         let kind = Kind::of(stat.ephemeral_owner);
         if matches!(kind, Kind::Ephemeral(_)) && !self.with_ephemerals {
             return Ok(());
         }
 
-        let entries: Vec<Acl> = entries
-            .iter()
-            .map(|entry| Acl {
-                perms: entry.perms,
-                scheme: text::data(entry.scheme).into_owned(),
-                id: text::data(entry.id).into_owned(),
-            })
-            .collect();
         let next_sequence = u32::try_from(children_created(&stat)).unwrap_or(0);
         let node = Node {
             path: export::relative(self.root, &path).to_owned(),

@@ -1,25 +1,29 @@
 //! `import`, in three passes over an export. The first validates the file, and the second compares
 //! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
-//! request, also after a failure.
+//! request, also after a failure. `--delete` selects its znodes before the first write, and
+//! deletes them after the last.
 
 use super::clickhouse::KeeperFilter;
-use super::plan::{AclMatch, OnExisting, Plan, State};
+use super::plan::{AclMatch, Comparison, OnExisting, Plan, State};
 use super::report::{MAX_LISTED_ZNODES, Report};
-use super::{file_failure, target_path};
+use super::{file_failure, quotas, surplus, target_path};
+use crate::commands::admin_rpc::format_cell;
+use crate::commands::pruning::Pruning;
 use crate::commands::sequences::{self, LaggingCounter, SequenceCounters};
 use crate::commands::window::RequestWindow;
 use crate::commands::{Arguments, Context, export_file};
-use crate::formats::export::{Kind, Node};
+use crate::formats::export::{Kind, Node, Quotas, Trailer};
 use crate::formats::failure::{CallError, Failure, LARGE_REQUEST_BYTES};
 use crate::formats::path;
 use crate::formats::text;
-use crate::session::{ANY_VERSION, NO_TTL};
+use crate::session::{ANY_VERSION, CallResult, NO_TTL};
 use crate::terminal::files;
 use crate::terminal::interrupt;
 use crate::terminal::progress::Progress;
-use oxkeeper_driver::client::CreateMode;
+use oxkeeper_driver::client::{CreateMode, Operation, wire_text};
 use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_proto::ErrorCode;
+use serde_json::json;
 use std::fs;
 
 /// Exit code of an import that could not restore all counters of sequential znodes.
@@ -51,10 +55,18 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     plan.await_all()?;
     drop(progress);
 
+    let is_expected = |path: &str| plan.covers(path) || source.filter.skips(path);
+    let surplus = if is_dry_run || source.deletes {
+        surplus::find(context, root, source.deletes, is_expected)?
+    } else {
+        Pruning::new(context, false)
+    };
+
     source.filter.report();
     plan.warn();
+    quotas::warn(context, root, &source.quotas)?;
     if is_dry_run {
-        return plan.print(max_children);
+        return print_dry_run(context, plan, &surplus, source.deletes, max_children);
     }
     let (states, sequences) = plan.approve()?;
 
@@ -64,14 +76,56 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
     let result = importer.import_all(&source, &states);
 
-    let report = importer.report;
+    let mut report = importer.report;
     // A failed request takes precedence over a read error or a signal.
     let request_failure = report.failure().cloned();
     let other_failure = result.and_then(|()| Ok(interrupt::check()?)).err();
-    match request_failure.or(other_failure) {
-        Some(failure) => Err(report.print_incomplete(context, failure)),
-        None => restore_counters(context, &report, sequences, max_children),
+    if let Some(failure) = request_failure.or(other_failure) {
+        return Err(report.print_incomplete(context, failure));
     }
+
+    let (tally, deleted) = surplus.run(false, |_| {});
+    report.deletion = source.deletes.then_some(tally);
+    match deleted {
+        // Znodes that must stay do not prevent the rest of the import.
+        Ok(()) | Err(Failure::Reported) => {
+            let restored = restore_counters(context, &report, sequences, max_children);
+            if deleted.is_err()
+                && let Err(failure) = &restored
+            {
+                context.console.failure(failure);
+            }
+            deleted.and(restored)
+        }
+        Err(failure) => Err(report.print_incomplete(context, failure)),
+    }
+}
+
+/// Prints the znodes that the file lacks, and the summary. Fails if the import would.
+fn print_dry_run(
+    context: &Context<'_>,
+    plan: Plan<'_>,
+    surplus: &Pruning<'_>,
+    deletes: bool,
+    max_children: u64,
+) -> Result<(), Failure> {
+    let print = |action: &str, path: &str| {
+        context.print_result(
+            || format!("{action:8} {}  (not in the file)", format_cell(path)),
+            || json!({"would": action, "path": path}),
+        );
+    };
+
+    let extra = surplus.paths().count();
+    if deletes {
+        let (tally, result) = surplus.run(true, |path| print("delete", path));
+        return plan.print(max_children, extra, Some(tally)).and(result);
+    }
+    for path in surplus.paths() {
+        interrupt::check()?;
+        print("extra", path);
+    }
+    plan.print(max_children, extra, None)
 }
 
 fn restore_counters(
@@ -96,6 +150,9 @@ struct Source<'a> {
     opens_acls: bool,
     /// The number of znodes that [`Self::read`] passes on.
     count: u64,
+    /// Whether `--delete` was given, which needs a complete export.
+    deletes: bool,
+    quotas: Quotas,
 }
 
 impl<'a> Source<'a> {
@@ -103,14 +160,15 @@ impl<'a> Source<'a> {
         let name = arguments.operand(1);
         let opens_acls = arguments.parsed.has("n");
         let skips_keeper = arguments.has_switch("skip-keeper");
-        let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper)?;
+        let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper);
+        let deletes = arguments.has_switch("delete");
 
         let is_file = name != "-" && fs::metadata(name).is_ok_and(|metadata| metadata.is_file());
         let mut buffered = (!is_file).then(Vec::new);
         let mut count = 0;
         // Show progress only for a regular file: other input may be typed on the same terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
-        read_nodes(name, &mut |node| {
+        let Trailer { quotas, .. } = read_nodes(name, deletes, &mut |node| {
             progress.add(1);
             filter.note(&node, &progress);
             if filter.includes(&node) {
@@ -124,7 +182,7 @@ impl<'a> Source<'a> {
             }
             Ok(())
         })?;
-        Ok(Self { name, buffered, filter, opens_acls, count })
+        Ok(Self { name, buffered, filter, opens_acls, count, deletes, quotas })
     }
 
     /// Passes on the znodes in order, with the ACLs that they are to get.
@@ -138,20 +196,28 @@ impl<'a> Source<'a> {
         };
         match &self.buffered {
             Some(nodes) => nodes.iter().cloned().try_for_each(admit),
-            None => read_nodes(self.name, &mut admit),
+            None => read_nodes(self.name, self.deletes, &mut admit).map(drop),
         }
     }
 }
 
-/// Reads an export, and passes on its znodes in order.
-fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
+/// Reads an export, and passes on its znodes in order. Returns its last line.
+fn read_nodes(name: &str, must_be_complete: bool, each: Visitor<'_>) -> Result<Trailer, Failure> {
     let source = files::open_input(name).map_err(|error| file_failure("read", name, &error))?;
     let mut outcome = export_file::read_nodes(name, source, each);
     // Error messages quote the file's content, which may contain control characters.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
         *message = text::escape_controls(message);
     }
-    outcome
+
+    let trailer = outcome?;
+    if must_be_complete && !trailer.is_complete {
+        return Err(Failure::refused(format!(
+            "--delete needs an export of a whole subtree, but the last line of {name} lacks \
+             \"complete\":true. Export it again with this release, and without --only"
+        )));
+    }
+    Ok(trailer)
 }
 
 /// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
@@ -187,14 +253,25 @@ fn lagging_counters_failure(lagging: &[LaggingCounter]) -> Failure {
     Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
 }
 
+/// The requests that import a znode.
+enum Requests {
+    Create(Pending),
+    /// setData and setACL, each only if that part differs.
+    Replace {
+        data: Option<CallResult<Pending>>,
+        acl: Option<CallResult<Pending>>,
+        is_masked: bool,
+    },
+}
+
 /// The third pass, which writes the znodes.
 struct Importer<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     on_existing: OnExisting,
     keeps_acls: bool,
-    /// Each znode's path on the server, its exported form, and its create request.
-    in_flight: RequestWindow<(String, Node, Pending)>,
+    /// Each znode's path on the server, its exported form, and its requests.
+    in_flight: RequestWindow<(String, Node, Requests)>,
     report: Report<'a>,
 }
 
@@ -235,7 +312,7 @@ impl Importer<'_> {
         let path = target_path(self.root, &node);
         match state {
             State::Missing => self.create(path, node),
-            State::Exists(acl) => self.keep_or_replace(&path, &node, acl),
+            State::Exists(comparison) => self.keep_or_replace(path, node, comparison),
         }
         if is_large {
             self.await_all();
@@ -256,8 +333,8 @@ impl Importer<'_> {
         });
         let bytes = node.data.as_ref().map_or(0, Vec::len);
         match sent {
-            Ok(pending) => self.in_flight.push((path, node, pending), bytes),
-            Err(error) => self.report.fail(&path, &node, "create", error),
+            Ok(pending) => self.in_flight.push((path, node, Requests::Create(pending)), bytes),
+            Err(error) => self.report.fail(&path, &node, "create", error, None),
         }
     }
 
@@ -268,42 +345,80 @@ impl Importer<'_> {
     }
 
     fn await_oldest(&mut self) {
-        let Some((path, node, pending)) = self.in_flight.pop() else { return };
-        match pending.wait().map_err(self.context.session.error_at(&path)) {
+        match self.in_flight.pop() {
+            None => {}
+            Some((path, node, Requests::Create(pending))) => self.await_create(path, node, pending),
+            Some((path, node, Requests::Replace { data, acl, is_masked })) => {
+                let error_at = self.context.session.error_at(&path);
+                let wait = |sent: CallResult<Pending>| sent?.wait().map(drop).map_err(&error_at);
+                let data = data.map(wait);
+                // If the server did mask the hashes, this client lacks ADMIN permission.
+                let acl = acl.map(wait).filter(|result| {
+                    !(is_masked && result.as_ref().is_err_and(|it| it.is(ErrorCode::NO_AUTH)))
+                });
+                self.note_replacement(&path, &node, data, acl);
+            }
+        }
+    }
+
+    fn await_create(&mut self, path: String, node: Node, pending: Pending) {
+        let result = pending.wait().map_err(self.context.session.error_at(&path));
+        match result {
             Ok(_) => self.report.created += 1,
             // Another client has created it since the check.
             Err(error)
                 if error.is(ErrorCode::NODE_EXISTS)
                     && self.on_existing != OnExisting::KeepIfSame =>
             {
-                self.keep_or_replace(&path, &node, AclMatch::Different)
+                self.keep_or_replace(path, node, Comparison::UNKNOWN)
             }
-            Err(error) => self.report.fail(&path, &node, "create", error),
+            Err(error) => self.report.fail(&path, &node, "create", error, None),
         }
     }
 
-    fn keep_or_replace(&mut self, path: &str, node: &Node, acl: AclMatch) {
-        if self.on_existing != OnExisting::Replace {
-            return self.report.keep(path);
+    /// Requests the replacement of the parts that differ, if `-f` was given.
+    fn keep_or_replace(&mut self, path: String, node: Node, comparison: Comparison) {
+        // An ACL that differs only in masked hashes is set too, because an earlier `import -m` may
+        // have stored the mask itself as the hash.
+        let sets_acl = !self.keeps_acls && comparison.acl != AclMatch::Same;
+        if self.on_existing != OnExisting::Replace || (comparison.is_same_data && !sets_acl) {
+            return self.report.keep(&path);
         }
 
         let session = self.context.session;
-        let data = node.data.as_deref().unwrap_or_default();
-        if let Err(error) = session.set(path, data, ANY_VERSION) {
-            return self.report.fail(path, node, "setData", error);
-        }
-        self.report.replaced += 1;
+        let value = node.data.as_deref().unwrap_or_default();
+        let data = (!comparison.is_same_data).then(|| {
+            let wire = wire_text(&path);
+            let set = Operation::SetData { path: &wire, data: Some(value), version: ANY_VERSION };
+            session.send(&set, &path)
+        });
+        let acl = sets_acl.then(|| session.request_set_acl(&path, &node.acl, ANY_VERSION));
 
-        if self.keeps_acls || acl == AclMatch::Same {
-            return;
-        }
-        // An ACL that differs only in masked hashes is set too, because an earlier `import -m` may
-        // have stored the mask itself as the hash. If the server did mask the hashes, this client
-        // lacks ADMIN permission, so NoAuth is expected and ignored.
-        if let Err(error) = session.set_acl(path, &node.acl, ANY_VERSION)
-            && !(acl == AclMatch::Masked && error.is(ErrorCode::NO_AUTH))
-        {
-            self.report.fail(path, node, "setACL", error);
+        let bytes = value.len();
+        let is_masked = comparison.acl == AclMatch::Masked;
+        self.in_flight.push((path, node, Requests::Replace { data, acl, is_masked }), bytes);
+    }
+
+    /// Counts a znode by the results of its setData and its setACL, where they were needed.
+    fn note_replacement(
+        &mut self,
+        path: &str,
+        node: &Node,
+        data: Option<CallResult<()>>,
+        acl: Option<CallResult<()>>,
+    ) {
+        let replaced_part = match (&data, &acl) {
+            (None, None) => return self.report.keep(path),
+            (Some(Ok(())), _) => Some("data"),
+            (_, Some(Ok(()))) => Some("ACL"),
+            _ => None,
+        };
+        self.report.replaced += u64::from(replaced_part.is_some());
+
+        match (data, acl) {
+            (Some(Err(error)), _) => self.report.fail(path, node, "setData", error, replaced_part),
+            (_, Some(Err(error))) => self.report.fail(path, node, "setACL", error, replaced_part),
+            _ => {}
         }
     }
 }

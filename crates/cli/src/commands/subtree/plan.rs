@@ -6,12 +6,14 @@ use super::target_path;
 use crate::commands::Context;
 use crate::commands::sequences::{SequenceCounters, children_created};
 use crate::commands::window::RequestWindow;
+use crate::commands::writes::Tally;
 use crate::formats::export::{Kind, Node};
 use crate::formats::failure::{CallError, Failure};
-use crate::formats::text;
+use crate::formats::{path, text};
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_proto::ErrorCode;
+use oxkeeper_proto::clickhouse::FLAGS_PATH;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
@@ -27,7 +29,7 @@ pub(super) enum OnExisting {
     KeepIfSame,
     /// `--skip-existing`: the znode stays unchanged.
     Keep,
-    /// `-f`: the import overwrites the data, and the ACL unless `--keep-acls` is given.
+    /// `-f`: the import overwrites different data, and a different ACL unless `--keep-acls` is given.
     Replace,
 }
 
@@ -35,7 +37,19 @@ pub(super) enum OnExisting {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State {
     Missing,
-    Exists(AclMatch),
+    Exists(Comparison),
+}
+
+/// How an existing znode compares with the exported one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Comparison {
+    pub is_same_data: bool,
+    pub acl: AclMatch,
+}
+
+impl Comparison {
+    /// Stands for a znode that could not be compared.
+    pub(super) const UNKNOWN: Self = Self { is_same_data: false, acl: AclMatch::Different };
 }
 
 /// How the ACL of an existing znode compares with the exported one. The variants are ordered from
@@ -83,6 +97,8 @@ pub(super) struct Plan<'a> {
     counters: BTreeMap<String, u64>,
     /// The paths that were compared, and the parents that were looked up.
     known: HashSet<String>,
+    /// The paths of the ephemeral znodes in the file.
+    skipped_paths: HashSet<String>,
     /// The existing znodes whose data or ACL this client may not read.
     unreadable: HashSet<String>,
     /// The existing znodes that are ephemeral, and so cannot get children.
@@ -123,6 +139,7 @@ impl<'a> Plan<'a> {
             sequences: SequenceCounters::default(),
             counters: BTreeMap::new(),
             known: HashSet::new(),
+            skipped_paths: HashSet::new(),
             unreadable: HashSet::new(),
             ephemerals: HashSet::new(),
             bad_parent: None,
@@ -141,6 +158,7 @@ impl<'a> Plan<'a> {
     pub(super) fn add(&mut self, node: Node) -> Result<(), Failure> {
         if matches!(node.kind, Kind::Ephemeral(_)) {
             self.skipped += 1;
+            self.skipped_paths.insert(target_path(self.root, &node));
             return Ok(());
         }
         while self.in_flight.is_full() {
@@ -153,9 +171,8 @@ impl<'a> Plan<'a> {
         let wire = wire_text(&path);
 
         // A getData of the missing /keeper/feature_flags would enable ClickHouse's extensions, and
-        // the server would close this connection when the import creates that znode. A chroot may
-        // hide the start of the path.
-        if path.ends_with("/feature_flags") {
+        // the server would close this connection when the import creates that znode.
+        if self.context.target.server_path(&path) == FLAGS_PATH {
             self.await_all()?;
             let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?.wait();
             if acl.map_err(session.error_at(&path)).is_err_and(|error| error.is(ErrorCode::NO_NODE))
@@ -170,6 +187,11 @@ impl<'a> Plan<'a> {
         let bytes = node.data.as_ref().map_or(0, Vec::len);
         self.in_flight.push((path, node, data, acl), bytes);
         Ok(())
+    }
+
+    /// Returns whether the file has the znode at this path, or the import needs it as a parent.
+    pub(super) fn covers(&self, path: &str) -> bool {
+        self.known.contains(path) || self.skipped_paths.contains(path)
     }
 
     /// Completes the comparison.
@@ -187,23 +209,23 @@ impl<'a> Plan<'a> {
         let error_at = self.context.session.error_at(&path);
         let data = data.wait().map_err(&error_at);
         self.in_flight.note_reply(data.as_ref().map_or(0, |data| data.len()));
-        let (differences, acl) = match (data, acl.wait().map_err(&error_at)) {
+        let (differences, comparison) = match (data, acl.wait().map_err(&error_at)) {
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => {
                 return self.note_missing(&path, &node);
             }
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_AUTH) => {
                 self.unreadable.insert(path.clone());
-                (vec!["unreadable"], AclMatch::Different)
+                (vec!["unreadable"], Comparison::UNKNOWN)
             }
             (data, acl) => self.compare(&path, &node, &data?, &acl?)?,
         };
-        self.note_existing(&path, &differences, acl);
+        self.note_existing(&path, &differences, comparison);
         Ok(())
     }
 
     /// Decides what the import does with an existing znode, which differs in these parts.
-    fn note_existing(&mut self, path: &str, differences: &[&'static str], acl: AclMatch) {
-        self.states.push(State::Exists(acl));
+    fn note_existing(&mut self, path: &str, differences: &[&'static str], comparison: Comparison) {
+        self.states.push(State::Exists(comparison));
         // The root always exists, and stays as it is without `-f`.
         let is_root = path == "/";
         if !is_root {
@@ -239,7 +261,7 @@ impl<'a> Plan<'a> {
     }
 
     fn note_missing(&mut self, path: &str, node: &Node) -> Result<(), Failure> {
-        let parent = parent_of(path);
+        let parent = path::parent(path);
         if !self.known.contains(parent) {
             self.known.insert(parent.to_owned());
             match self.context.session.call(parent, |zk| zk.exists(parent, false)) {
@@ -284,14 +306,14 @@ impl<'a> Plan<'a> {
     }
 
     /// Compares the replies to getData and getACL with an exported znode. Returns the names of the
-    /// properties that differ, and how the ACL matches. Also records the znode's sequence counter.
+    /// properties that differ, and what to write. Also records the znode's sequence counter.
     fn compare(
         &mut self,
         path: &str,
         node: &Node,
         data: &[u8],
         acl: &[u8],
-    ) -> Result<(Vec<&'static str>, AclMatch), CallError> {
+    ) -> Result<(Vec<&'static str>, Comparison), CallError> {
         let malformed = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned()));
         let (data, stat) = reply::data(data).map_err(malformed)?;
         let (entries, _) = reply::acl(acl).map_err(malformed)?;
@@ -330,7 +352,8 @@ impl<'a> Plan<'a> {
             ("ACL", acl == AclMatch::Different),
             ("kind", is_transient && self.on_existing != OnExisting::Replace),
         ];
-        Ok((parts.into_iter().filter_map(|(part, differs)| differs.then_some(part)).collect(), acl))
+        let differences = parts.into_iter().filter_map(|(part, differs)| differs.then_some(part));
+        Ok((differences.collect(), Comparison { is_same_data, acl }))
     }
 
     /// Warns of what the import can neither check nor change.
@@ -399,29 +422,31 @@ impl<'a> Plan<'a> {
         Err(CallError::Keeper(ErrorCode::NODE_EXISTS, self.first_existing).into())
     }
 
-    /// Prints the counters and the summary of a dry run. Fails if the import would.
-    pub(super) fn print(self, max_children: u64) -> Result<(), Failure> {
+    /// Prints the counters and the summary of a dry run. `extra` counts the znodes that the file
+    /// lacks, and `deletion` is what `--delete` would do with them. Fails if the import would.
+    pub(super) fn print(
+        self,
+        max_children: u64,
+        extra: usize,
+        deletion: Option<Tally>,
+    ) -> Result<(), Failure> {
         let (raised, children) = self.print_counters();
 
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
         let exceeds_limit = children > max_children;
         let conflicts = self.conflicts.len();
-        let rewritten = if self.on_existing == OnExisting::Replace { unchanged } else { 0 };
         self.context.print_result(
             || {
                 let limit = if exceeds_limit { " Raising all of them needs -s." } else { "" };
-                let rewrite = match rewritten {
-                    0 => String::new(),
-                    _ => format!(
-                        " -f also writes the unchanged ones, so the import will report {} \
-                         replaced.",
-                        replaced + rewritten
-                    ),
+                let surplus = match deletion {
+                    Some(tally) => format!(" {}.", tally.text("Would delete")),
+                    None if extra > 0 => format!(" The file lacks {extra} znodes, which stay."),
+                    None => String::new(),
                 };
                 format!(
                     "Would import {created} znodes into {root}, replace {replaced}, find \
                      {unchanged} unchanged, skip {skipped} ephemeral znodes, and raise {raised} \
-                     sequence counters.{limit}{rewrite} Nothing was changed"
+                     sequence counters.{limit}{surplus} Nothing was changed"
                 )
             },
             || {
@@ -429,7 +454,7 @@ impl<'a> Plan<'a> {
                     "dryRun": true, "path": root, "created": created, "replaced": replaced,
                     "unchanged": unchanged, "existing": conflicts, "skipped": skipped,
                     "countersRaised": raised, "countersOverLimit": exceeds_limit,
-                    "rewritten": rewritten,
+                    "rewritten": 0, "extra": extra, "deleted": deletion.map_or(0, |it| it.changed),
                 })
             },
         );
@@ -470,8 +495,4 @@ fn line(action: &str, path: &str, differences: &[&str]) -> String {
         ["unreadable"] => format!("{action:8} {path}  (no read permission)"),
         _ => format!("{action:8} {path}  (different {})", differences.join(" and ")),
     }
-}
-
-fn parent_of(path: &str) -> &str {
-    path.rsplit_once('/').map(|(parent, _)| parent).filter(|path| !path.is_empty()).unwrap_or("/")
 }

@@ -3,6 +3,7 @@
 
 use crate::commands::Context;
 use crate::commands::sequences::LaggingCounter;
+use crate::commands::writes::Tally;
 use crate::formats::export::Node;
 use crate::formats::failure::{CANCELLED, CallError, Failure};
 use serde_json::{Value, json};
@@ -20,6 +21,8 @@ pub(super) struct Report<'a> {
     pub replaced: u64,
     kept: u64,
     failed: Vec<FailedRequest>,
+    /// What `--delete` has done.
+    pub deletion: Option<Tally>,
 }
 
 struct FailedRequest {
@@ -27,12 +30,23 @@ struct FailedRequest {
     operation: &'static str,
     /// Whether it got no reply, so that the server may have executed it.
     is_unknown: bool,
+    /// The other part of the znode, if that was replaced. The znode then counts as replaced.
+    replaced_part: Option<&'static str>,
     failure: Failure,
 }
 
 impl<'a> Report<'a> {
     pub(super) fn new(root: &'a str, total: u64, ephemerals: u64) -> Self {
-        Self { root, total, ephemerals, created: 0, replaced: 0, kept: 0, failed: Vec::new() }
+        Self {
+            root,
+            total,
+            ephemerals,
+            created: 0,
+            replaced: 0,
+            kept: 0,
+            failed: Vec::new(),
+            deletion: None,
+        }
     }
 
     /// Counts an existing znode that the import leaves unchanged.
@@ -47,17 +61,24 @@ impl<'a> Report<'a> {
         node: &Node,
         operation: &'static str,
         error: CallError,
+        replaced_part: Option<&'static str>,
     ) {
         // A request that a signal cancelled has changed nothing, so its znode counts as not
-        // attempted. A cancelled setACL is a failure, because the data was replaced before it.
-        if error.is(CANCELLED) && operation != "setACL" {
+        // attempted. It is a failure if the other part of the znode was replaced.
+        if error.is(CANCELLED) && replaced_part.is_none() {
             return;
         }
 
         let is_unknown = error.is_result_unknown();
         let bytes = node.data.as_ref().map_or(0, Vec::len);
         let failure = Failure::from(error).with_size_hint(bytes);
-        self.failed.push(FailedRequest { path: path.to_owned(), operation, is_unknown, failure });
+        self.failed.push(FailedRequest {
+            path: path.to_owned(),
+            operation,
+            is_unknown,
+            replaced_part,
+            failure,
+        });
     }
 
     /// Returns the first failure.
@@ -75,8 +96,7 @@ impl<'a> Report<'a> {
 
     /// Prints what a failed import has done, and returns the failure with the way to continue.
     pub(super) fn print_incomplete(&self, context: &Context<'_>, mut failure: Failure) -> Failure {
-        // A znode whose setACL has failed has its new data, and counts as replaced already.
-        let unwritten = self.failed.iter().filter(|failed| failed.operation != "setACL").count();
+        let unwritten = self.failed.iter().filter(|failed| failed.replaced_part.is_none()).count();
         let reached = self.created + self.replaced + self.kept + unwritten as u64;
         let total = self.total;
         let not_attempted = total - reached;
@@ -108,8 +128,10 @@ impl<'a> Report<'a> {
         });
 
         let state = format!(
-            "The import is incomplete: {} of {total} znodes were created and {} replaced",
-            self.created, self.replaced
+            "The import is incomplete: {} of {total} znodes were created and {} replaced{}",
+            self.created,
+            self.replaced,
+            self.deletion_text()
         );
         context.session.summarize_changes(format!("{state}. Run it again to continue"));
         if let Failure::Refused { message, .. } = &mut failure {
@@ -123,8 +145,13 @@ impl<'a> Report<'a> {
         let kept = if *kept > 0 { format!(", kept {kept} existing ones") } else { String::new() };
         format!(
             "Imported {created} znodes into {root}, replaced {replaced}, skipped {ephemerals} \
-             ephemeral znodes{kept}"
+             ephemeral znodes{kept}{}",
+            self.deletion_text()
         )
+    }
+
+    fn deletion_text(&self) -> String {
+        self.deletion.map_or(String::new(), |tally| format!(". {}", tally.text("Deleted")))
     }
 
     fn summary_json(&self) -> Value {
@@ -134,15 +161,19 @@ impl<'a> Report<'a> {
         if *kept > 0 {
             summary["kept"] = (*kept).into();
         }
+        if let Some(tally) = self.deletion {
+            summary["deleted"] = tally.changed.into();
+            summary["deletion"] = tally.json("deleted", false);
+        }
         summary
     }
 }
 
 impl FailedRequest {
     fn line(&self) -> String {
-        let Self { path, operation, is_unknown, failure } = self;
+        let Self { path, operation, is_unknown, replaced_part, failure } = self;
         let result = if *is_unknown { "unknown" } else { "failed" };
-        let done = if *operation == "setACL" { "data replaced; " } else { "" };
+        let done = replaced_part.map_or(String::new(), |part| format!("{part} replaced; "));
         format!("{result:8} {path}  ({done}{operation}: {})", failure.message())
     }
 
