@@ -8,6 +8,7 @@
 mod gate;
 mod interrupt;
 mod search;
+mod subtrees;
 mod terminal;
 
 use std::collections::BTreeSet;
@@ -673,7 +674,9 @@ fn a_subtree_is_shown_exported_and_imported() {
     let replaced = run(&to, &["import", "-f", &file("a"), "/copy"]);
     assert_eq!(
         replaced.out.last().map(String::as_str),
-        Some("Imported 0 znodes into /copy, replaced 8, skipped 0 ephemeral znodes")
+        Some(
+            "Imported 0 znodes into /copy, replaced 1, skipped 0 ephemeral znodes, kept 7 existing ones"
+        )
     );
     assert_eq!(run(&to, &["get", "/copy/empty"]).out.get(1).map(String::as_str), None);
 

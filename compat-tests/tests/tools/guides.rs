@@ -8,7 +8,9 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::subject::{
+    Subject, TemporaryDirectory, class_path, oxkeeper_binary,
+};
 use oxkeeper_compat_tests::servers::tools::{mask_numbers, run};
 use oxkeeper_testkit::manual::Page;
 
@@ -44,6 +46,26 @@ fn the_undelete_runbook_restores_only_the_subtree() {
     for expected in ["/app/workers", "/later", "version-35"] {
         assert!(state.lines().any(|line| line == expected), "{expected} is not in {state}");
     }
+}
+
+#[test]
+fn the_subtree_guide_works_on_oxkeeper() {
+    follow_subtree_guide("oxkeeper");
+}
+
+#[test]
+fn the_subtree_guide_works_on_zookeeper() {
+    let main = "org.apache.zookeeper.server.ZooKeeperServerMain";
+    follow_subtree_guide(&format!("java -cp {} {main}", class_path(Subject::Java38)));
+}
+
+fn follow_subtree_guide(server: &str) {
+    let setup = format!("server='{server}'\n{}", include_str!("guides/subtrees.sh"));
+    let check = "for host in zk1 new1; do
+        oxkeeper cli -server $host:2181 --auth-file new.txt find /app -acl digest:app:cdrwa
+    done";
+    let paths = "/app\n/app/config\n/app/jobs\n/app/jobs/running\n";
+    assert_eq!(follow("docs/operate/subtrees.md", &setup, check), paths.repeat(2));
 }
 
 #[test]

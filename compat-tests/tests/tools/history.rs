@@ -407,7 +407,7 @@ fn import_reports_existing_znodes_accurately() {
     let masked = [("", "digest alice:8y0lhh/7xkdEiwhX7vo9i+/Nmzc= cdrw", 0)];
     expect("f /masked", &masked, 0, "Imported 1 znodes");
     expect("as-alice f /masked", &masked, 0, "hashes of 1 existing znodes are masked");
-    expect("as-alice -f f /masked", &masked, 0, "replaced 1");
+    expect("as-alice -f f /masked", &masked, 0, "replaced 0");
 
     let one = [("", OPEN, 0)];
     client.call_ok(&request::create_acl("/tight", &world(3)));
@@ -415,7 +415,7 @@ fn import_reports_existing_znodes_accurately() {
     client.call_ok(&request::create_acl("/later", &world(19)));
     expect("-f --keep-acls f /later", &one, 0, "replaced 1");
     assert!(read("getAcl /later").contains(": rwa") && read("get --value /later") == "old");
-    expect("-f --keep-acls --dry-run f /later", &one, 0, "will report 1 replaced");
+    expect("-f --keep-acls --dry-run f /later", &one, 0, "replace 0, find 1 unchanged");
 
     client.call_ok(&request::create_flags("/c/e", 1));
     let nodes = [("", OPEN, 0), ("/first", OPEN, 0), ("/e", OPEN, 0), ("/e/k", OPEN, 0)];

@@ -65,8 +65,16 @@ fn commands_stop_and_report_their_writes_while_the_server_is_frozen() {
             "setAcl -R /app world:anyone:r",
             2,
             SET_ACL,
-            "Done: 2 writes, ending with `setAcl /app/00`. Result unknown: `setAcl /app/01`",
+            "the ACL of 2 znodes, skipped 0, failed on 0; 98 have an unknown result",
             99,
+        ),
+        ("find /app -empty -delete", 0, GET_CHILDREN, UNCHANGED, 99),
+        (
+            "find /app -empty -delete",
+            5,
+            DELETE,
+            "Deleted 5 znodes, skipped 0, failed on 0; 94 have an unknown result",
+            0,
         ),
     ];
     // Each case waits a second for its replies.

@@ -19,6 +19,8 @@ for device in null urandom; do
 done
 ln -s /proc/self/fd dev/fd
 cp -a /etc/alternatives etc
+# Debian's JDK links to its settings there.
+find /etc -maxdepth 1 -name 'java*' -exec cp -a {} etc ';'
 printf '%s\n' root:x:0:0::/root:/bin/bash zookeeper:x:100:100::/var/lib/zookeeper:/bin/sh >etc/passwd
 printf '%s\n' root:x:0: zookeeper:x:100: >etc/group
 echo "127.0.0.1 localhost $HOSTNAME" >etc/hosts

@@ -151,7 +151,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("tools::cli", &[&JAVA], &[Background]),
     ("tools::data_tools", &[&JAVA], &[LoadGenerator, Background]),
     ("tools::dual_stack", &[&NETWORK], &[]),
-    ("tools::guides", &[&NETWORK], &[Background]),
+    ("tools::guides", &[&JAVA, &NETWORK], &[Background]),
     ("tools::history", &[&JAVA], &[Background]),
     ("tools::session_admin", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
     ("tools::zkserver", &[&JAVA, &ZOOKEEPER_39_SCRIPTS], &[]),
