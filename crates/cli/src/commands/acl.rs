@@ -6,7 +6,7 @@ mod edit;
 use super::{Arguments, Context};
 use crate::formats::export::acl_json;
 use crate::formats::failure::{CallError, Failure};
-use crate::formats::{acl, path, text};
+use crate::formats::{acl, text};
 use crate::session::check_acl;
 use edit::Edit;
 use oxkeeper_driver::{Acl, ZooKeeper};
@@ -51,7 +51,6 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     let version = arguments.version()?;
     if is_recursive {
         check_acl(&acl)?;
-        path::validate(path, false).map_err(CallError::Path)?;
         return bulk::replace(context, path, &acl, version);
     }
 

@@ -81,20 +81,21 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
 }
 
 /// Returns all paths of a subtree, children before their parents. Fails if a znode is unreadable.
+/// The order, and the znode that an error names, are those of zkCli's breadth-first walk.
 fn list_deepest_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
     let progress = Progress::znodes("Listing", None);
     let mut found = Vec::new();
-    let mut walk = Walk::new(session, root, usize::MAX, Leaves::List);
+    let mut walk = Walk::new(session, root, usize::MAX, Leaves::List).unsorted();
     while let Some(batch) = walk.next_batch()? {
         progress.add(batch.len() as u64);
-        for znode in batch {
-            znode.check()?;
-            found.push((znode.depth, znode.path));
-        }
+        found.extend(batch.into_iter().map(|znode| (znode.depth, znode.error, znode.path)));
     }
 
-    found.sort_by_key(|(depth, _)| *depth);
-    Ok(found.into_iter().rev().map(|(_, path)| path).collect())
+    found.sort_by_key(|(depth, ..)| *depth);
+    if let Some((_, Some(code), path)) = found.iter().find(|(_, error, _)| error.is_some()) {
+        return Err(CallError::Keeper(*code, Some(path.clone())));
+    }
+    Ok(found.into_iter().rev().map(|(.., path)| path).collect())
 }
 
 /// Divides the paths into batches of at most `max_count`, whose requests have at most `max_bytes`.

@@ -46,7 +46,7 @@ pub(crate) struct Znode {
     pub stat: Option<Stat>,
     /// Why its Stat or its children cannot be read. NoNode occurs only for the root.
     pub error: Option<ErrorCode>,
-    /// The sorted names of its children, separated by slashes, if they were listed. A `String` for
+    /// The names of its children, separated by slashes, if they were listed. A `String` for
     /// each name would take several times as much memory.
     names: Option<Rc<String>>,
 }
@@ -138,6 +138,7 @@ pub(crate) struct Walk<'a> {
     session: &'a Session,
     max_depth: usize,
     leaves: Leaves,
+    sorts: bool,
     /// The znodes that have not been returned yet, with the next one on top.
     stack: Vec<Entry>,
     /// The path of the znode that was returned last.
@@ -191,7 +192,12 @@ impl<'a> Walk<'a> {
     pub(crate) fn new(session: &'a Session, root: &str, max_depth: usize, leaves: Leaves) -> Self {
         let stack = vec![Entry::Znode(Znode::new(root.to_owned(), 0, true), Step::ReadStat)];
         let last_path = String::new();
-        Self { session, max_depth, leaves, stack, last_path, path_lengths: Vec::new() }
+        Self { session, max_depth, leaves, sorts: true, stack, last_path, path_lengths: Vec::new() }
+    }
+
+    /// Keeps siblings in the server's order.
+    pub(crate) fn unsorted(self) -> Self {
+        Self { sorts: false, ..self }
     }
 
     /// Returns the next znodes, which may be none. Returns `None` at the end.
@@ -363,9 +369,11 @@ impl<'a> Walk<'a> {
             return Ok((needs_list && znode.depth < self.max_depth).then_some(Step::ListChildren));
         }
 
-        // The bytes on the wire sort as Java's strings do.
         let mut names: Vec<&[u8]> = reply::strings(&body)?.0.collect();
-        names.sort_unstable();
+        if self.sorts {
+            // The bytes on the wire sort as Java's strings do.
+            names.sort_unstable();
+        }
         let names = Rc::new(text::data(&names.join(&b'/')).into_owned());
         znode.names = Some(Rc::clone(&names));
         if !names.is_empty() {

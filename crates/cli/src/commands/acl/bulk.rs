@@ -26,6 +26,13 @@ pub(super) fn replace(
     acl: &[Acl],
     version: i32,
 ) -> Result<(), Failure> {
+    // As in zkCli, a missing root fails without a write. An unreadable one may be about to open.
+    match context.session.call(root, |zk| zk.exists(root, false)) {
+        Ok(None) => return Err(CallError::Keeper(ErrorCode::NO_NODE, Some(root.to_owned())).into()),
+        Err(error) if !error.is(ErrorCode::NO_AUTH) => return Err(error.into()),
+        _ => {}
+    }
+
     let mut refusals = Vec::new();
     let mut listener = |path: &str, error: Option<CallError>| {
         refusals.extend(error.map(|error| (path.to_owned(), error)));
