@@ -184,4 +184,5 @@ def main():
             server.wait()
 
 
-main()
+if __name__ == "__main__":
+    main()
