@@ -1,9 +1,8 @@
 //! Runs real clients (kazoo, Curator, Go, the official clients for Java and C) in the background,
 //! which write, read and watch while the servers change, and print each reply, error and loss of the
 //! connection. Their programs are `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`,
-//! `clients/go/swap`, `clients/java/src/Events.java`, `c/events.c` and, for Go with TLS,
-//! `clients/go/events`. `clients/kazoo/locks.py` and Curator's `Latches.java` and `Mutexes.java`
-//! hold locks instead, and print who has them.
+//! `clients/go/events`, `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py`
+//! and Curator's `Latches.java` and `Mutexes.java` hold locks instead, and print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -177,12 +176,7 @@ impl BackgroundClient {
     }
 
     fn go_below(addresses: &[SocketAddr], root: &str) -> BackgroundClient {
-        let program = target_directory().join("clients/go-swap");
-        let mut compile = Command::new("go");
-        compile.args(["build", "-o"]).arg(&program).arg("./swap");
-        run_ok(compile.current_dir(sources().join("go")));
-
-        let mut command = Command::new(program);
+        let mut command = Command::new(go_events());
         command.arg(hosts(addresses)).arg(format!("{root}/go"));
         BackgroundClient::run("go", command)
     }
@@ -223,7 +217,7 @@ impl BackgroundClient {
             }
             Library::Go => {
                 command = Command::new(go_events());
-                command.args([address, files]);
+                command.args([&address, "/go", &files]);
             }
             Library::C(implementation) => {
                 let flags = ["-DHAVE_OPENSSL_H"];

@@ -1,13 +1,14 @@
-// A load over TLS that prints every change of its connection.
+// A load that prints every result and every change of its connection.
 //
-// Usage: events host:port CA,CERTIFICATE,KEY. Writes numbered nodes until a line arrives on its input. Prints "ready",
-// "acknowledged <path>", "error <kind>", "disconnected", "lost" after the loss of the session, "session <id>" twice, and
-// "done". Each node is watched before it is created, and must cause an event.
+// Usage: events hosts parent [CA,CERTIFICATE,KEY]. Writes numbered nodes until a line arrives on its input. Prints
+// "ready", "acknowledged <path>", "error <kind>", "disconnected", "lost" after the loss of the session, "session <id>"
+// twice, and "done". Each node is watched before it is created, and must cause an event.
 package main
 
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log"
 	"net"
@@ -18,7 +19,7 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-func connect(address string, files []string) *zk.Conn {
+func tlsDialer(files []string) zk.Dialer {
 	authority, err := os.ReadFile(files[0])
 	if err != nil {
 		log.Fatal(err)
@@ -30,9 +31,12 @@ func connect(address string, files []string) *zk.Conn {
 	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{certificate}}
 	config.RootCAs.AppendCertsFromPEM(authority)
 
-	dial := func(network, address string, _ time.Duration) (net.Conn, error) {
+	return func(network, address string, _ time.Duration) (net.Conn, error) {
 		return tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, network, address, config)
 	}
+}
+
+func connect(hosts string, dial zk.Dialer) *zk.Conn {
 	report := func(event zk.Event) {
 		if event.Type == zk.EventSession && event.State == zk.StateDisconnected {
 			fmt.Println("disconnected")
@@ -40,7 +44,7 @@ func connect(address string, files []string) *zk.Conn {
 			fmt.Println("lost")
 		}
 	}
-	conn, _, err := zk.Connect([]string{address}, 30*time.Second, zk.WithDialer(dial), zk.WithEventCallback(report))
+	conn, _, err := zk.Connect(strings.Split(hosts, ","), 30*time.Second, zk.WithDialer(dial), zk.WithEventCallback(report))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -66,9 +70,23 @@ func createWatched(conn *zk.Conn, path string) error {
 	}
 }
 
+// The library has no single error for a lost connection.
+func kind(err error) string {
+	var network net.Error
+	if errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer) || errors.As(err, &network) {
+		return "ConnectionLoss"
+	}
+	return err.Error()
+}
+
 func main() {
-	conn := connect(os.Args[1], strings.Split(os.Args[2], ","))
-	if _, err := conn.Create("/go", nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
+	dial := zk.Dialer(net.DialTimeout)
+	if len(os.Args) > 3 {
+		dial = tlsDialer(strings.Split(os.Args[3], ","))
+	}
+	conn := connect(os.Args[1], dial)
+	parent := os.Args[2]
+	if _, err := conn.Create(parent, nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Printf("session %x\nready\n", conn.SessionID())
@@ -79,8 +97,8 @@ func main() {
 		input <- true
 	}()
 	for number := 1; len(input) == 0; number++ {
-		if err := createWatched(conn, fmt.Sprintf("/go/%06d", number)); err != nil {
-			fmt.Println("error", err)
+		if err := createWatched(conn, fmt.Sprintf("%s/%06d", parent, number)); err != nil {
+			fmt.Println("error", kind(err))
 		}
 	}
 	fmt.Printf("session %x\ndone\n", conn.SessionID())
