@@ -332,6 +332,21 @@ fn reloading_from_or_to_version_0_8_0_closes_tls_connections() {
     }
 }
 
+#[test]
+#[ignore = "needs the repository's history, and minutes to build that release"]
+fn version_0_8_0_closes_tls_connections_that_were_exported_for_another_binary() {
+    let mut site = Site::start(|_| ());
+    let script = format!(
+        "#!/bin/bash\n[ -n \"$OXKEEPER_RELOAD_STATE\" ] && exec {:?} \"$@\"\nexec {:?} \"$@\"\n",
+        version_0_8_0(),
+        oxkeeper_binary()
+    );
+    site.standalone.installation.write(script.as_bytes(), 0o755);
+
+    let result = reload(&site.standalone.server);
+    site.assert_closed(&result, &Site::TLS_CLIENTS);
+}
+
 /// The last release that cannot import TLS connections.
 pub(super) fn version_0_8_0() -> std::path::PathBuf {
     if released::PREVIOUS_VERSION == "0.8.0" {

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_monitor::health::ReplacedData;
 use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_replica::reload::Connection;
 use oxkeeper_store::LogHandoff;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -199,14 +200,20 @@ pub(super) fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
     Some((RawFd::from_be_bytes(*fd), u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
-/// Removes and returns what follows the socket in a connection's `extra` field. That is its TLS
-/// state, so a plaintext connection has none.
-pub(super) fn take_tls_state(extra: &mut Vec<u8>) -> Option<Vec<u8>> {
+/// Marks a TLS connection with a feature that no binary without TLS import knows, so that such a
+/// binary closes it. The check cannot rule one out: the file may be replaced after it has run.
+pub(super) const TLS_FEATURE: u32 = 1 << 31;
+
+/// Removes and returns a connection's TLS state, which follows the socket in its `extra` field.
+pub(super) fn take_tls_state(connection: &mut Connection) -> Option<Vec<u8>> {
     const SOCKET_BYTES: usize = size_of::<RawFd>() + size_of::<u64>();
-    let socket = extra.get(..SOCKET_BYTES).filter(|_| extra.len() > SOCKET_BYTES)?.to_vec();
-    let mut state = std::mem::replace(extra, socket);
-    state.drain(..SOCKET_BYTES);
-    Some(state)
+    if connection.keeper_features & TLS_FEATURE == 0 {
+        return None;
+    }
+
+    connection.keeper_features &= !TLS_FEATURE;
+    let socket_bytes = SOCKET_BYTES.min(connection.extra.len());
+    Some(connection.extra.split_off(socket_bytes))
 }
 
 pub(super) fn to_base64(bytes: &[u8]) -> String {

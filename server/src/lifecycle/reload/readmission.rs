@@ -62,7 +62,7 @@ impl<'a> Readmission<'a> {
         mut socket: &TcpStream,
         connection: &mut Connection,
     ) -> Result<Readmitted, &'static str> {
-        let Some(state) = handoff::take_tls_state(&mut connection.extra) else {
+        let Some(state) = handoff::take_tls_state(connection) else {
             let admission = self.admit(socket, connection, false)?;
             return Ok(Readmitted { admission, encrypted: None });
         };

@@ -12,6 +12,7 @@
 use super::handoff::{self, ChainStatus};
 use crate::clients::reactor::SharedReactor;
 use oxkeeper_net::Encrypted;
+use oxkeeper_replica::reload::Connection;
 use oxkeeper_tls::HANDOFF_FORMAT;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
@@ -38,7 +39,7 @@ impl ClientChains {
     }
 
     /// Reads the field `tls` of the check's verdict. Returns `None` unless the new binary announces
-    /// support, because 0.8.0 would take an exported connection for a plaintext one.
+    /// support. Any other would close the connections without `close_notify` or their replies.
     pub(super) fn into_export(self, verdict: &Value) -> Option<TlsExport> {
         if verdict["format"] != HANDOFF_FORMAT {
             return None;
@@ -66,10 +67,11 @@ impl TlsExport {
     /// The connection's reactor must stay locked until the exec, or until the state is discarded.
     /// A record that it encrypted in between would share its nonce with the new binary's first one
     /// (`nonce-used-once`).
-    pub(super) fn append(&self, encrypted: &Encrypted, extra: &mut Vec<u8>) {
+    pub(super) fn append(&self, encrypted: &Encrypted, connection: &mut Connection) {
         let status = self.statuses.get(encrypted.peer_chain());
-        extra.push(status.copied().unwrap_or(ChainStatus::Unchecked) as u8);
-        encrypted.export(extra);
+        connection.keeper_features |= handoff::TLS_FEATURE;
+        connection.extra.push(status.copied().unwrap_or(ChainStatus::Unchecked) as u8);
+        encrypted.export(&mut connection.extra);
     }
 }
 

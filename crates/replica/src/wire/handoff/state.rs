@@ -170,7 +170,7 @@ pub struct Connection {
     /// left waiting are not submitted to a new leader.
     pub is_superseded: bool,
     /// The ClickHouse Keeper feature flags that the client has read on this connection, one bit
-    /// each.
+    /// each. A connection with an unknown bit is not imported; the server uses the highest for TLS.
     pub keeper_features: u32,
     /// The client's identities, in the order that `whoAmI` shows.
     pub identities: Vec<Identity>,

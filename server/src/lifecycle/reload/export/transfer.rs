@@ -152,7 +152,7 @@ impl Exec<'_> {
             // Only a holder of the reactor's lock can encrypt. The caller holds it until the exec,
             // or until `state` and its file have been dropped (`nonce-used-once`).
             if let Some((tls, encrypted)) = self.tls.as_ref().zip(reactor.encryption(id.slot)) {
-                tls.append(encrypted, &mut connection.extra);
+                tls.append(encrypted, connection);
             }
         }
         let unsent_bytes = state.unsent_bytes();
