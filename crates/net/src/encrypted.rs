@@ -34,7 +34,8 @@ pub trait RecordLayer: Send {
     /// Encrypts `data`, and appends the resulting TLS records to `records`.
     ///
     /// # Errors
-    /// The keys have reached their usage limit. The connection must be closed.
+    /// `ErrorKind::Unsupported` if the key has reached its usage limit, and cannot be updated. The
+    /// connection must be closed.
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()>;
 
     /// Appends a `close_notify` alert.

@@ -184,6 +184,11 @@ impl Stream {
         self.socket.0.shutdown(Shutdown::Write)
     }
 
+    /// Reads from the socket, past the TLS layer. Use it only to discard input before a close.
+    pub fn read_undecrypted(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.socket.read(into)
+    }
+
     /// Shuts the socket down in both directions, without `close_notify`.
     pub fn shutdown(&self) -> io::Result<()> {
         self.socket.0.shutdown(Shutdown::Both)

@@ -238,10 +238,13 @@ impl Records {
 
     /// Sends a `KeyUpdate` that does not request one from the peer, and switches to the new key.
     /// Without a key schedule it sends nothing, so that `close_notify` can still use the old key.
-    fn replace_key(&mut self, records: &mut Vec<u8>) -> Result<(), Error> {
-        let key_schedule = self.key_schedule.as_mut().ok_or(Error::EncryptError)?;
-        let next = Cipher::from_secrets(self.suite, key_schedule.next_for_sending()?)?;
-        self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)?;
+    fn replace_key(&mut self, records: &mut Vec<u8>) -> io::Result<()> {
+        let key_schedule = self.key_schedule.as_mut().ok_or(io::ErrorKind::Unsupported)?;
+        let secrets = key_schedule.next_for_sending().map_err(protocol_error)?;
+        let next = Cipher::from_secrets(self.suite, secrets).map_err(protocol_error)?;
+
+        self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)
+            .map_err(protocol_error)?;
         self.sending = next;
         self.sealed_bytes = 0;
         self.owes_key_update = false;
@@ -290,11 +293,11 @@ impl RecordLayer for Records {
 
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
         if self.owes_key_update || (self.sealed_bytes >= KEY_LIFE_BYTES && self.is_tls13()) {
-            self.replace_key(records).map_err(protocol_error)?;
+            self.replace_key(records)?;
         }
         // TLS 1.2 has no key updates, so the peer has to reconnect.
         if self.sealed_bytes >= KEY_LIFE_BYTES * 2 {
-            return Err(protocol_error(Error::EncryptError));
+            return Err(io::ErrorKind::Unsupported.into());
         }
 
         let mut rest = data;
@@ -485,7 +488,8 @@ mod tests {
 
             let mut server = reloaded(server);
             let mut records = Vec::new();
-            server.seal(b"too much", &mut records).unwrap_err();
+            let error = server.seal(b"too much", &mut records).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::Unsupported);
             server.seal_close_notify(&mut records);
             let closed = Decrypted { has_ended: true, ..Decrypted::default() };
             assert_eq!(client.open(&mut records).unwrap(), closed);

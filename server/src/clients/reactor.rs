@@ -64,7 +64,7 @@ use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, Front
 use oxkeeper_replica::wire::request::Now;
 use ready::ReadyQueues;
 use std::collections::VecDeque;
-use std::io::{self, Read};
+use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;

@@ -321,7 +321,7 @@ impl Reactor {
             }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 report_key_update(front.session(slot), connection.peer);
-                connection.phase = connection.phase.closing_phase();
+                connection.phase = Phase::Responding;
             }
             Err(error) => {
                 self.report_read_error(front.session(slot), connection.peer, &error);
@@ -368,7 +368,7 @@ impl Reactor {
     /// Discards what a lingering connection receives. Returns false when the peer has closed its
     /// side.
     fn discard_input(&mut self, connection: &mut Connection, slot: u32) -> bool {
-        match connection.stream.read(&mut self.scratch) {
+        match connection.stream.read_undecrypted(&mut self.scratch) {
             Ok(0) => false,
             Ok(_) => {
                 self.ready.enqueue(connection, slot);
@@ -380,10 +380,10 @@ impl Reactor {
 }
 
 #[cold]
-fn report_key_update(session: SessionId, peer: SocketAddr) {
+pub(super) fn report_key_update(session: SessionId, peer: SocketAddr) {
     info!(
-        "Closing the connection of session {session} from {}: the client has updated its TLS key, \
-         which is not possible after a reload. It can reconnect and keep its session",
+        "Closing the connection of session {session} from {}: it needs a new TLS key, which is \
+         not possible after a reload or with TLS 1.2. The client can reconnect and keep its session",
         JavaAddress(peer)
     );
 }

@@ -250,7 +250,12 @@ impl Reactor {
                 }
                 true
             }
-            (Err(_), _) => false,
+            (Err(error), _) => {
+                if error.kind() == std::io::ErrorKind::Unsupported {
+                    super::reading::report_key_update(front.session(slot), connection.peer);
+                }
+                false
+            }
         };
         if !is_alive {
             return self.close(front, slot);
