@@ -20,6 +20,8 @@ pub enum Blocker {
     Absent,
     /// It has not stored the key.
     NotStored,
+    /// It has started with protection off, so an old observer may still be reconnecting.
+    Restarted,
 }
 
 /// What a server tells the leader about itself.
@@ -108,9 +110,9 @@ impl KeyAnnouncement {
 
     /// Reads a packet. Bytes after the record are left for later releases.
     pub(crate) fn from_packet(packet: &Packet) -> Option<Self> {
-        use Blocker::{Absent, CompatibleWith, NotStored, Old, RecentlyOld};
+        use Blocker::{Absent, CompatibleWith, NotStored, Old, RecentlyOld, Restarted};
         let (blocker, rest) = packet.data.as_deref()?.split_first()?;
-        let blocker = [Old, RecentlyOld, CompatibleWith, Absent, NotStored]
+        let blocker = [Old, RecentlyOld, CompatibleWith, Absent, NotStored, Restarted]
             .get(usize::from(*blocker))
             .copied();
 

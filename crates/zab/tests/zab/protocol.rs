@@ -1780,6 +1780,7 @@ fn a_restored_server_keeps_its_tree_only_if_the_leader_says_that_it_is_restored_
         let mut server = Server::member(1, &three(), restored(last), 500);
         server.notification(2, PeerState::Looking, 3, last, 0);
         server.notification(3, PeerState::Looking, 3, last, 0);
+        server.sleep();
         assert_eq!(server.peer.role(), Role::Following);
         server.link_up();
         server.leader_sends(info);

@@ -20,7 +20,8 @@ const MAX_SKIPPED_RANGES: u32 = 127;
 /// An old server that may be about to reconnect, and would reject secret passwords.
 #[derive(Clone, Copy)]
 pub(super) struct RecentOldServer {
-    sid: Sid,
+    /// That server, or the restarted leader that cannot tell whether there was one.
+    blocker: (Sid, Blocker),
     until_ms: u64,
 }
 
@@ -28,11 +29,20 @@ impl RecentOldServer {
     /// Returns the old server of the previous term. If that was a member, it may have led, and
     /// could not tell of its old observers. Those reconnect within a tick.
     pub(super) fn inherit(now_ms: u64, shared: &Shared) -> Option<Self> {
-        let (sid, blocker) = shared.session_key.as_ref()?.announcement.blocker?;
-        let is_member = shared.config.members.contains_key(&sid);
-        let ticks = if is_member { 1 } else { shared.options.init_limit };
-        matches!(blocker, Blocker::Old | Blocker::RecentlyOld)
-            .then(|| Self { sid, until_ms: now_ms + shared.ticks_ms(ticks) })
+        let announcement = shared.session_key.as_ref()?.announcement;
+        let init_limit = shared.options.init_limit;
+        let (blocker, ticks) = match announcement.blocker {
+            None if announcement.record.is_none() => {
+                ((shared.me(), Blocker::Restarted), init_limit)
+            }
+            Some(blocker @ (_, Blocker::Restarted)) => (blocker, init_limit),
+            Some((sid, Blocker::Old | Blocker::RecentlyOld)) => {
+                let is_member = shared.config.members.contains_key(&sid);
+                ((sid, Blocker::RecentlyOld), if is_member { 1 } else { init_limit })
+            }
+            _ => return None,
+        };
+        Some(Self { blocker, until_ms: now_ms + shared.ticks_ms(ticks) })
     }
 }
 
@@ -56,6 +66,13 @@ impl Census {
     fn unlisted_old_server(&self) -> Option<Sid> {
         let is_unlisted = |report: &&KeyReport| !self.members.contains(&report.sid);
         self.reports.iter().filter(is_unlisted).find(|it| it.is_old).map(|it| it.sid)
+    }
+
+    /// Returns whether an unlisted server is old, and all members have joined with this release.
+    fn has_only_unlisted_old_servers(&self) -> bool {
+        self.unlisted_old_server().is_some()
+            && self.absent_member().is_none()
+            && self.of_members().all(|report| !report.is_old)
     }
 
     /// Returns a server that turns protection off. An unlisted one comes first, because the next
@@ -108,13 +125,20 @@ impl Leading {
             (Some((_, Blocker::Old | Blocker::CompatibleWith)), Some(record)) => {
                 *record = record.close()
             }
-            (Some(_), _) => {}
             // All members have joined the ensemble that a standalone server has grown into.
             (None, Some(record)) if record.phase != KeyPhase::Closed => {
                 record.is_shared |= !self.is_standalone
             }
-            (None, _) => match used {
-                Some(used) => record = self.next_generation(&state, record, used).or(record),
+            (Some(_), Some(_)) => {}
+            // Without a key, only an unlisted old server needs a record. A closed one makes the
+            // ensemble wait for that server even after a restart of all members.
+            (Some(_), None) if !census.has_only_unlisted_old_servers() => {}
+            _ => match used {
+                Some(used) => {
+                    let next = self.next_generation(&state, record, used);
+                    record =
+                        next.map(|it| if blocker.is_some() { it.close() } else { it }).or(record)
+                }
                 None if record.is_some() || state.options.fresh.is_some() => {
                     shared.outputs.push_back(Output::Client(ClientEvent::RangeWanted))
                 }
@@ -173,7 +197,8 @@ impl Leading {
     ) -> Option<(Sid, Blocker)> {
         if let Some(sid) = census.unlisted_old_server() {
             let until_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
-            self.recent_old_server = Some(RecentOldServer { sid, until_ms });
+            self.recent_old_server =
+                Some(RecentOldServer { blocker: (sid, Blocker::RecentlyOld), until_ms });
         }
 
         let incompatible = census.incompatible_server();
@@ -184,8 +209,10 @@ impl Leading {
         // An absent member may be old, or have the only copy of the key.
         let absent = census.absent_member().map(|sid| (sid, Blocker::Absent));
         let recent = self.recent_old_server.filter(|recent| now_ms < recent.until_ms);
-        let recent = recent.map(|recent| (recent.sid, Blocker::RecentlyOld));
+        let recent = recent.map(|recent| recent.blocker);
+        let is_closed = record.is_some_and(|record| record.phase >= KeyPhase::Closing);
         match recent {
+            Some((_, Blocker::Restarted)) => recent.filter(|_| is_closed).or(absent),
             Some((sid, _)) if !census.members.contains(&sid) => recent,
             _ => absent.or(recent),
         }
