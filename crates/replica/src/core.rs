@@ -110,6 +110,9 @@ pub struct Core {
     /// When read-only mode begins unless a leader is found first, in monotonic milliseconds.
     read_only_at_ms: Option<u64>,
     next_session: SessionId,
+    /// Whether [`Core::retire_secret_passwords`] must run again, for a session that is not in the
+    /// tree yet.
+    has_unretired_sessions: bool,
     /// Unanswered requests, oldest first. The back-pressure on client connections bounds this
     /// queue, also for requests that learners have forwarded.
     in_flight: VecDeque<InFlight>,
@@ -168,6 +171,7 @@ impl Core {
             extensions: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
             read_only_at_ms: None,
+            has_unretired_sessions: false,
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
@@ -451,6 +455,9 @@ impl Core {
         self.zab.handle(now.mono_ms, oxkeeper_zab::Input::Tick);
         self.poll_zab(now, tree);
         self.disconnect_overdue(now);
+        if self.has_unretired_sessions {
+            self.retire_secret_passwords(tree);
+        }
 
         // Release the requests that were queued during a leadership transfer first, because they
         // are older than those in the scheduler.

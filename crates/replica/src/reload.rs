@@ -130,7 +130,7 @@ pub fn adopt(
     let ids = state.connections.iter().enumerate().map(adopt_one).collect();
 
     // A standalone server has turned protection off before it had these connections.
-    core.retire_secret_passwords();
+    core.retire_secret_passwords(tree);
     ids
 }
 

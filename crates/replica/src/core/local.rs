@@ -97,6 +97,7 @@ impl Core {
             info!("Upgrading session {session}");
             self.local.remove(session);
             self.upgrade(now, session, connection, timeout_ms);
+            self.has_unretired_sessions = true;
             return Some(origin);
         }
 

@@ -44,18 +44,26 @@ impl Core {
 
     /// Closes the connections whose clients hold a secret password, so that they reconnect and get
     /// the derived one. Only the fronts know which those are.
-    pub(crate) fn retire_secret_passwords(&mut self) {
+    ///
+    /// Only a session in the tree survives the move to another server. So a local session keeps its
+    /// connection until its upgrade has been committed.
+    pub(crate) fn retire_secret_passwords(&mut self, tree: &Tree) {
+        self.has_unretired_sessions = false;
         if !self.zab.has_retired_secret_passwords() {
             return;
         }
 
-        let own = self.role.leader().map(|leader| &leader.sessions);
-        let tracked = own.into_iter().chain([&self.local]).flat_map(|it| it.connections());
-        let tracked = tracked.map(|(session, connection, _)| (session, connection));
-        for (session, connection) in tracked.chain(self.clients.connections()) {
-            if session.range().is_some() {
+        let own = self.role.leader().into_iter().flat_map(|leader| leader.sessions.connections());
+        let own = own.map(|(session, connection, _)| (session, connection));
+        for (session, connection) in own.chain(self.clients.connections()) {
+            if session.range().is_none() {
+                continue;
+            }
+            if tree.session_timeout_ms(session).is_some() {
                 let item = Item::RetireSecretPassword { connection };
                 self.outputs.push_back(Output::Front { front: connection.front, item });
+            } else {
+                self.has_unretired_sessions = true;
             }
         }
     }

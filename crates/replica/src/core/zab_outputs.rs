@@ -135,7 +135,7 @@ impl Core {
                 let sessions = tree.sessions().map(|(session, _)| session);
                 self.zab.open_session_range(now.mono_ms, sessions)
             }
-            ClientEvent::RetireSecretPasswords => self.retire_secret_passwords(),
+            ClientEvent::RetireSecretPasswords => self.retire_secret_passwords(tree),
         }
     }
 
