@@ -15,26 +15,34 @@ pub(super) fn describe(
     let config = &services.config;
     let is_member = config.ensemble.is_some();
     let name = |sid: Sid| if is_member { format!("server {sid}") } else { "this server".into() };
-    let rollback = |reason: Option<String>| {
-        config.compatible_with.map(|_| Rollback {
-            keeps_sessions: reason.is_none(),
-            reason: reason.unwrap_or_default(),
-        })
+    let has_option = config.compatible_with.is_some();
+    let rollback = |reason: Option<String>| Rollback {
+        keeps_sessions: reason.is_none(),
+        reason: reason.unwrap_or_default(),
     };
 
     if services.schemes.passwords().has_secret_file() {
         let reason = "ZooKeeper rejects the passwords of oxkeeper.session.secretFile".to_owned();
-        let rollback = rollback(Some(reason));
+        let rollback = has_option.then(|| rollback(Some(reason)));
         return Sessions { is_protected: true, rollback, ..Sessions::default() };
     }
 
     let is_protected = |session| record.is_some_and(|record| record.protects(session));
-    let undrained = |sid| {
+
+    // Under an old leader, each server reports only on itself. So it must do that even without the
+    // option, and its drain cannot begin; but the tree shows whether it needs one.
+    let has_old_server = matches!(protection.blocker, Some((_, Blocker::Old)));
+    let has_secret_sessions = || tree.sessions().any(|(session, _)| session.range().is_some());
+    let undrained = protection.undrained.filter(|_| !has_old_server || has_secret_sessions());
+    let undrained = undrained.map(|sid| {
         format!(
-            "{} has not yet served with oxkeeper.compatibleWith for maxSessionTimeout",
-            name(sid)
+            "{} {}has not yet served with oxkeeper.compatibleWith for maxSessionTimeout",
+            name(sid),
+            if has_old_server || !is_member { "" } else { "is down, or " }
         )
-    };
+    });
+    let reports_rollback = has_option || (has_old_server && undrained.is_some());
+
     Sessions {
         is_protected: protection.blocker.is_none(),
         prevented_by: protection.blocker.filter(|_| is_member).map(|(sid, _)| sid.0),
@@ -43,7 +51,7 @@ pub(super) fn describe(
             .map(|(sid, blocker)| format!("{} {}", name(sid), predicate(blocker)))
             .unwrap_or_default(),
         unprotected: tree.sessions().filter(|(session, _)| !is_protected(*session)).count() as u64,
-        rollback: rollback(protection.undrained.map(undrained)),
+        rollback: reports_rollback.then(|| rollback(undrained)),
     }
 }
 
@@ -54,5 +62,6 @@ fn predicate(blocker: Blocker) -> &'static str {
         Blocker::CompatibleWith => "has oxkeeper.compatibleWith",
         Blocker::Absent => "has not joined",
         Blocker::NotStored => "has not stored the session key",
+        Blocker::Restarted => "has just started, and waits for any observer of an older release",
     }
 }
