@@ -731,6 +731,15 @@ pub fn write(
         file.must_remove = true;
     }
     restored.notes.extend(owner_warning(&snapshot, &to.data));
+
+    let key = directory.join(names::SESSION_KEY);
+    if restored.tree.sessions().any(|(session, _)| session.range().is_some()) && !key.exists() {
+        restored.notes.push(format!(
+            "The kept sessions have secret passwords, but {} is missing. Copy that file from a \
+             former member before you start, or their clients cannot resume them",
+            key.display()
+        ));
+    }
     Ok(snapshot)
 }
 

@@ -211,6 +211,9 @@ fn the_key_is_only_in_its_private_file_which_a_restore_keeps() {
     ensemble.spawn(1);
     assert!(open(&ensemble, 1).is_secret());
     assert_eq!((fs::read(&path).unwrap(), mode()), (before, 0o600));
+
+    let printed = run(&ensemble, &["restore", "--from", "saved", "--to", "new", "--keep-sessions"]);
+    assert!(printed.unwrap().contains("oxkeeper.key is missing"));
 }
 
 #[test]
@@ -305,7 +308,10 @@ fn compatible_with_replaces_secret_passwords_until_it_is_removed() {
     wait_until("the disconnect", || !own.ping());
     let line = "sessions: not protected: server 1 has oxkeeper.compatibleWith";
     let status = expect_status(&ensemble, &[1, 2, 3], line);
-    assert!(status.contains("rollback: may cost sessions: server 2 has not"), "{status}");
+    assert!(
+        status.contains("rollback: may cost sessions: server 2 is down, or has not"),
+        "{status}"
+    );
     assert!(other.ping());
     assert!(!open(&ensemble, 2).is_secret());
 
@@ -381,6 +387,52 @@ fn a_grown_server_keeps_its_sessions_although_the_new_members_have_keys() {
     expect_status(&ensemble, &[1, 2, 3], "sessions: protected");
     assert_eq!(steal(&ensemble, 3, &session).err(), Some(Refusal::NoAnswer));
     assert!(resume(&ensemble, 3, &session).is_secret());
+}
+
+#[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn a_local_session_keeps_its_connection_for_a_rollback_until_it_is_upgraded() {
+    use oxkeeper_proto::records::{Acl, CreateRequest, Id};
+    let ensemble = start_protected("localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true");
+    let mut session = open(&ensemble, 1);
+    reload_with(&ensemble, 1, COMPATIBLE, true);
+    let directory = ensemble.home(1).join("version-2");
+    wait_until("the closed record", || {
+        let record = session_key::read(&RealDisk, &directory);
+        matches!(record, Stored::Valid(it) if it.phase == oxkeeper_proto::KeyPhase::Closed)
+    });
+    assert!(session.ping());
+
+    let id = Id { scheme: Some("world".into()), id: Some("anyone".into()) };
+    let acl = Some(vec![Acl { perms: 31, id }]);
+    let ephemeral = CreateRequest { path: Some("/e".into()), data: None, acl, flags: 1 };
+    let header = [1i32.to_be_bytes(), 1i32.to_be_bytes()].concat();
+    exchange(&mut session.stream, &[header, ephemeral.to_bytes()].concat());
+    wait_until("the disconnect", || !session.ping());
+    assert!(!resume(&ensemble, 2, &session).is_secret());
+}
+
+#[test]
+fn a_restart_of_all_members_with_protection_off_waits_for_old_observers() {
+    let mut ensemble = start_protected("");
+    ensemble.kill(1);
+    start(&mut ensemble, 1, 3, COMPATIBLE);
+    expect_status(&ensemble, &[1, 2, 3], "sessions: not protected: server 1 has oxkeeper");
+    for id in 1..=3 {
+        let directory = ensemble.home(id).join("version-2");
+        wait_until(
+            "the closed record",
+            || matches!(session_key::read(&RealDisk, &directory), Stored::Valid(it) if it == it.close()),
+        );
+    }
+
+    ensemble.kill_all();
+    for id in 1..=3 {
+        start(&mut ensemble, id, 3, "initLimit=10000");
+    }
+    let status = expect_status(&ensemble, &[1, 2, 3], "sessions: not protected");
+    assert!(status.contains("has just started"), "{status}");
+    assert!(!open(&ensemble, 1).is_secret());
 }
 
 #[test]
