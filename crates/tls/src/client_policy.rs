@@ -27,7 +27,7 @@ pub struct ClientPolicy<'a> {
 
 impl<'a> ClientPolicy<'a> {
     pub(crate) fn new(options: &'a Options, validator: Option<Arc<ChainValidator>>) -> Self {
-        let validator = validator.filter(|_| options.client_auth != ClientAuth::None);
+        let validator = validator.filter(|_| options.asks_for_certificate());
         Self { options, validator }
     }
 

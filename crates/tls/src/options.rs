@@ -252,6 +252,11 @@ impl RawOptions<'_> {
 }
 
 impl Options {
+    /// Returns whether a server asks its peers for a certificate.
+    pub fn asks_for_certificate(&self) -> bool {
+        self.client_auth != ClientAuth::None
+    }
+
     /// Reads the family's options. `lookup` gives an option's text by its full name,
     /// `ssl.keyStore.location`.
     pub fn read(

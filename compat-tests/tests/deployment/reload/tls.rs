@@ -112,13 +112,13 @@ impl Site {
     const TLS_CLIENTS: [&str; 4] = ["client", "tls12", "anonymous", "unified"];
 
     /// `prepare` runs before the clients connect.
-    fn start(prepare: impl FnOnce(&Standalone)) -> Site {
+    fn start(prepare: impl FnOnce(&mut Standalone)) -> Site {
         let port = free_port();
-        let standalone = Standalone::start(|options| {
+        let mut standalone = Standalone::start(|options| {
             let options = with_tls(options, port).line("ssl.clientAuth", "want");
             options.line("client.portUnification", "true")
         });
-        prepare(&standalone);
+        prepare(&mut standalone);
 
         let [certificate, key] = ["server.crt", "server.key"].map(key_store_path);
         let tunnels = [
@@ -189,6 +189,17 @@ cases!(
         limit_of_each_port_lowered(&[("maxClientCnxns", "2")], &["anonymous"]),
     ]
 );
+
+#[test]
+fn tls_clients_reconnect_when_the_server_begins_to_ask_for_certificates() {
+    let mut site = Site::start(|Standalone { server, .. }| {
+        configure(server, &[("ssl.clientAuth", "none")]);
+        reload(server);
+    });
+    configure(&mut site.standalone.server, &[("ssl.clientAuth", "want")]);
+    let result = reload(&site.standalone.server);
+    site.assert_closed(&result, &Site::TLS_CLIENTS);
+}
 
 /// Writes the server's CRL, in which the test CA revokes these certificates.
 fn write_crl(server: &Server, revoked: &[&str]) -> String {

@@ -101,6 +101,10 @@ impl<'a> Readmission<'a> {
             return Err("its client port was removed, has moved, or now requires TLS");
         };
 
+        // The client may have a certificate, which gives it an identity or gets it refused.
+        if is_encrypted && self.revalidator.newly_asks_for_certificate() {
+            return Err("ssl.clientAuth now asks for a certificate");
+        }
         if connection.session != SessionId::NONE
             && let Some(reason) =
                 self.revalidator.close_reason(&connection.identities, connection.is_sasl_finished)

@@ -24,6 +24,7 @@ use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::reload::Connection;
+use oxkeeper_tls::Family;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -43,7 +44,9 @@ pub(super) fn auth_settings(
 fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
     let access = &config.access;
     let security = &config.security;
+    let tls = crate::tls::options(config, Family::Client);
     json!({
+        "asks_for_certificate": tls.is_ok_and(|options| options.asks_for_certificate()),
         "digest": access.digest_auth_enabled.then_some(&access.digest_algorithm),
         "super_digest": access.super_digest.as_ref().map(|digest| digest.reveal()),
         "has_sasl_provider": security.providers.sasl,
@@ -107,6 +110,11 @@ impl<'a> Revalidator<'a> {
         // changed. Otherwise it belongs to a new client that is about to authenticate.
         (self.has_changed("enforced") && !self.schemes.admits(identities))
             .then_some("it has not authenticated with a scheme that is now required")
+    }
+
+    /// Returns whether TLS clients are now asked for a certificate, but were not before.
+    pub(super) fn newly_asks_for_certificate(&self) -> bool {
+        self.has_changed("asks_for_certificate") && self.now["asks_for_certificate"] == true
     }
 
     fn digest_close_reason(&self, identities: &[Identity]) -> Option<&'static str> {
