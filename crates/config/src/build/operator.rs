@@ -23,8 +23,9 @@ impl Loader {
         config.metrics = self.metrics_provider();
         config.metrics_tls = self.metrics_tls();
         config.log_file = log_dir.join(self.get(rows::LOG_FILE));
-        config.log_file_bytes = self.file_size(rows::LOG_MAX_FILE_SIZE);
-        config.audit_file_bytes = self.file_size(rows::AUDIT_LOG_MAX_FILE_SIZE);
+        config.log_file_bytes = self.file_size(rows::LOG_MAX_FILE_SIZE, 1);
+        // A size without its unit would rotate the whole audit trail away within a few writes.
+        config.audit_file_bytes = self.file_size(rows::AUDIT_LOG_MAX_FILE_SIZE, 64 << 10);
     }
 
     fn apply_admin_options(&mut self, config: &mut AdminConfig) {
@@ -100,7 +101,7 @@ impl Loader {
 
     /// Returns a size in bytes, which may be given with KB, MB or GB, as in logback. For an invalid
     /// size, it reports a problem and returns the placeholder 1.
-    fn file_size(&mut self, key: Key<String>) -> u64 {
+    fn file_size(&mut self, key: Key<String>, min_bytes: u64) -> u64 {
         let name = key.name;
         let text = self.get(key);
 
@@ -113,13 +114,13 @@ impl Loader {
             .parse::<u64>()
             .ok()
             .and_then(|count| count.checked_mul(factor))
-            .filter(|bytes| *bytes > 0);
+            .filter(|bytes| *bytes >= min_bytes);
 
         bytes.unwrap_or_else(|| {
             let origin = self.origin(key);
             self.problems.push(format!(
                 "{origin}: {name}={text} is invalid; allowed: a number of bytes, optionally with \
-                 KB, MB or GB"
+                 KB, MB or GB, of at least {min_bytes} bytes"
             ));
             1
         })

@@ -71,7 +71,7 @@ options! {
         status: Supported(ByKey),
     }
 
-    /// The size at which `auditlog.file` is rotated. (Oxkeeper only.)
+    /// The size at which `auditlog.file` is rotated; at least 64 KB. (Oxkeeper only.)
     "oxkeeper.auditlog.maxfilesize" as AUDIT_LOG_MAX_FILE_SIZE: String => {
         scope: FileOrProperty, kind: Text, default: "10MB", unit: "bytes, or with KB, MB, GB",
         status: Supported(ByKey),
@@ -79,7 +79,7 @@ options! {
 
     /// How many rotated files of `auditlog.file` are retained. (Oxkeeper only.)
     "oxkeeper.auditlog.maxbackupindex" => {
-        scope: FileOrProperty, kind: int(0, 1000), default: "10", unit: "files",
+        scope: FileOrProperty, kind: int(1, 1000), default: "10", unit: "files",
         status: Supported(Set(|c, v| c.operator.audit_file_backups = v.u32())),
     }
 

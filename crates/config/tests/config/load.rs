@@ -695,7 +695,7 @@ fn example(row: &OptionRow) -> &'static str {
         Kind::HoursOrDuration => "5h",
         Kind::Host => "127.0.0.1",
         _ if row.name == "metricsProvider.className" => row.default,
-        _ if row.name == "log.maxfilesize" => "5MB",
+        _ if row.name.ends_with("log.maxfilesize") => "5MB",
         _ => "/nonexistent/example",
     }
 }
@@ -788,6 +788,7 @@ fn admin_and_metrics_options_are_parsed() {
     let audit = load("oxkeeper.auditlog.maxfilesize=1GB\noxkeeper.auditlog.maxbackupindex=3", "");
     let operator = audit.unwrap().config.operator;
     assert_eq!((operator.audit_file_bytes, operator.audit_file_backups), (1 << 30, 3));
+    assert!(load("oxkeeper.auditlog.maxfilesize=100", "").is_err());
     assert_eq!(load("admin.enableServer=false", "").unwrap().config.operator.admin, None);
     let lines = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\
                  PrometheusMetricsProvider\nmetricsProvider.exportJvmInfo=false\nadmin.\
