@@ -219,8 +219,8 @@ impl Schemes {
     }
 
     /// Handles an auth packet, and adds the identities that it proves to `ids`. The schemes
-    /// `world`, `auth`, `super`, `sasl` and `x509` cannot be used in an auth packet, and give
-    /// [`AuthOutcome::UnknownScheme`].
+    /// `world`, `auth`, `super` and `sasl` cannot be used in an auth packet, and give
+    /// [`AuthOutcome::UnknownScheme`]. So does `x509` without a certificate.
     pub fn authenticate(
         &self,
         scheme: &str,
@@ -233,6 +233,8 @@ impl Schemes {
                 add_identity(ids, Identity::ip(peer));
                 AuthOutcome::Ok
             }
+            // The TLS handshake has already added the identity.
+            "x509" if ids.iter().any(|id| &*id.scheme == "x509") => AuthOutcome::Ok,
             "digest" => {
                 let Some(algorithm) = self.digest else { return AuthOutcome::UnknownScheme };
                 let Some(data) = data else { return AuthOutcome::Failed };

@@ -69,6 +69,9 @@ fn auth_packets_are_accepted_or_rejected_by_scheme() {
         let added_count = usize::from(*scheme == "digest" && *expected == AuthOutcome::Ok);
         assert_eq!(ids.len(), 1 + added_count, "{scheme} {data:?}");
     }
+
+    let mut ids = vec![Identity::new("x509", "CN=app")];
+    assert_eq!(plain.authenticate("x509", None, peer(), &mut ids), AuthOutcome::Ok);
 }
 
 #[test]
