@@ -139,7 +139,7 @@ impl AdminServer {
         let configuration: Configuration = match found.command("configuration") {
             Err(_) if admin.security.has_tls() => {
                 found.security = admin.security.clone();
-                found.command("configuration")?
+                found.command("configuration").map_err(explain_https_failure)?
             }
             response => response?,
         };
@@ -178,11 +178,24 @@ impl AdminServer {
         let text = response.text()?;
 
         if is_denied && let Ok(ErrorResponse { error, .. }) = serde_json::from_str(&text) {
-            return Err(io::Error::new(ErrorKind::PermissionDenied, error));
+            let reason = format!("The AdminServer says: {error}");
+            return Err(io::Error::new(ErrorKind::PermissionDenied, reason));
         }
         serde_json::from_str(&text)
             .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
     }
+}
+
+/// Turns a failed TLS handshake into a denial, so that it is shown.
+fn explain_https_failure(error: io::Error) -> io::Error {
+    if !oxkeeper_driver::is_tls_error(&error) {
+        return error;
+    }
+    let reason = format!(
+        "TLS with the AdminServer failed: {error}. It uses the server's ssl.quorum.keyStore and \
+         ssl.quorum.trustStore."
+    );
+    io::Error::new(ErrorKind::PermissionDenied, reason)
 }
 
 /// Sends `hlth`. ZooKeeper does not know the command and closes the connection.

@@ -215,7 +215,7 @@ impl Frame<'_> {
                 format!("{} to the existing 4lw.commands.whitelist in zoo.cfg", commands.join(","));
             match denial {
                 Some(denial) => format!(
-                    "{missing}. The AdminServer says: {} Alternatively, add {whitelist}",
+                    "{missing}. {} Alternatively, add {whitelist}",
                     crate::formats::text::escape_controls(denial)
                 ),
                 None => format!(
@@ -290,6 +290,7 @@ fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
 
     let [_, average_latency, maximum_latency] = &sample.latency;
     let recent_latency = match server.rates.as_ref().and_then(|rates| rates.latency_ms) {
+        Some(ms) if ms.is_nan() => "-".to_owned(),
         Some(ms) => latency(&ms.to_string()),
         // Parentheses mark the average since the start, which is all that `srvr` has.
         None => format!("({})", latency(average_latency)),
@@ -466,7 +467,8 @@ mod tests {
         let mut servers = servers();
         let sample = servers[0].sample.as_mut().expect("an answer");
         sample.disallowed_commands = vec!["busy"];
-        sample.admin_denial = Some("Set oxkeeper.console.enabled=true.".to_owned());
+        sample.admin_denial =
+            Some("The AdminServer says: Set oxkeeper.console.enabled=true.".to_owned());
         let frame = Frame {
             servers: &servers,
             width: 200,

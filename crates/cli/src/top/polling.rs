@@ -170,7 +170,10 @@ fn poll_details(
             unanswered.push(command);
         }
 
-        let admin = admin_server.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
+        let find = || {
+            AdminServer::find(server, admin).inspect_err(|it| sample.record_admin_error(it)).ok()
+        };
+        let admin = admin_server.get_or_init(find).as_ref();
         if known.is_some() || admin.is_none_or(|admin| !sample.read_admin(admin, command)) {
             sample.disallowed_commands.push(command);
         }

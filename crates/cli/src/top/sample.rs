@@ -132,7 +132,7 @@ pub(super) struct Rates {
     pub received_rate: f64,
     /// Packets sent per second.
     pub sent_rate: f64,
-    /// Average latency, ms; 0 without requests, and `None` if the server does not report it.
+    /// Average latency, ms; NaN without requests, and `None` if the server does not report it.
     pub latency_ms: Option<f64>,
     /// Packets per second from each client, by address.
     pub clients: HashMap<String, f64>,
@@ -164,10 +164,14 @@ impl Sample {
     /// Returns whether the AdminServer has provided it.
     pub(super) fn read_admin(&mut self, admin: &AdminServer, command: &str) -> bool {
         let Err(error) = self.fetch(admin, command) else { return true };
+        self.record_admin_error(&error);
+        false
+    }
+
+    pub(super) fn record_admin_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::PermissionDenied {
             self.admin_denial.get_or_insert_with(|| error.to_string());
         }
-        false
     }
 
     fn fetch(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
@@ -380,7 +384,7 @@ fn latency_between(before: &Sample, after: &Sample) -> Option<f64> {
         count += after.count?.checked_sub(before.count?)?;
         sum_ms += after.sum_ms.checked_sub(before.sum_ms)?;
     }
-    Some(sum_ms as f64 / count.max(1) as f64)
+    Some(sum_ms as f64 / count as f64)
 }
 
 #[cfg(test)]
@@ -488,7 +492,7 @@ pub(super) mod tests {
         };
         let before = polled("1000000", "100");
         assert_eq!(latency_between(&before, &polled("1000004", "2100")), Some(500.0));
-        assert_eq!(latency_between(&before, &before), Some(0.0));
+        assert!(latency_between(&before, &before).is_some_and(f64::is_nan));
         assert_eq!(latency_between(&before, &polled("3", "0")), None, "the totals were reset");
         assert_eq!(latency_between(&before, &sample()), None, "the totals are unknown");
     }
