@@ -170,7 +170,37 @@ fn import_writes_differences_and_deletes_only_with_a_complete_export() {
     assert_eq!(fixture.run("find /t", 0), "/t\n/t/a\n/t/a/x\n/t/b\n/t/e\n");
 
     client.call_ok(&request::create_acl("/t/closed", &[acl(ADMIN, "world", "anyone")]));
-    fixture.expect(&[("import --delete whole /t", 1, "/t/closed cannot be listed")]);
+    fixture.expect(&[
+        ("import --delete whole /t", 1, "/t/closed cannot be listed"),
+        ("import --dry-run whole /t", 1, "Not compared: the children of /t/closed"),
+        ("import --delete whole /", 1, "whole is an export of /t, but --delete would replace"),
+    ]);
+}
+
+#[test]
+fn import_deletes_before_it_tightens_acls_and_tells_null_from_empty_data() {
+    let (fixture, mut client) = Fixture::start(Subject::Oxkeeper);
+    client.call_ok(&request::set_acl("/t/b", &[acl(READ | ADMIN, "world", "anyone")], -1));
+    client.call_ok(&request::set_data("/t/a", None, -1));
+    fixture.run("export /t file", 0);
+    client.call_all_ok(&["/u", "/u/a", "/u/b", "/u/b/old"].map(|path| request::create(path, "")));
+
+    fixture.expect(&[
+        ("import -f --delete file /u", 0, "Deleted 1 znodes"),
+        ("get /u/a", 0, "null"),
+        ("setAcl -R --remove ip:10.0.0.1: /u/a", 0, "no ACL has the entry of ip:10.0.0.1"),
+    ]);
+}
+
+#[test]
+fn below_a_chroot_a_znode_named_zookeeper_is_exported() {
+    let (fixture, mut client) = Fixture::start(Subject::Oxkeeper);
+    client.call_ok(&request::create("/t/zookeeper", ""));
+
+    let mut command = Cli::Oxkeeper.command();
+    command.args(["-server", &format!("{}/t", fixture.server.address()), "export", "/"]);
+    let export = run(command, &fixture.directory.path, "").output;
+    assert!(export.contains(r#""path":"/zookeeper""#), "{export}");
 }
 
 #[test]

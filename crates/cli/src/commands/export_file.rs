@@ -108,7 +108,8 @@ fn parse_acl_entry(value: &Value) -> Option<Acl> {
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 
-/// Reads an export, and passes on its znodes in order. Returns its last line. Messages contain `name`.
+/// Reads an export, and passes on its znodes in order. Returns the exported path, if the header
+/// has one, and the last line. Messages contain `name`.
 ///
 /// # Errors
 /// The file is invalid, or `each` fails.
@@ -116,7 +117,7 @@ pub(super) fn read_nodes(
     name: &str,
     source: impl Read,
     mut each: impl FnMut(Node) -> Result<(), Failure>,
-) -> Result<Trailer, Failure> {
+) -> Result<(Option<String>, Trailer), Failure> {
     let unreadable = |error| match error {
         ReadError::Io(error) => {
             Failure::refused(format!("Cannot read {name}: {}", os_error_text(&error)))
@@ -160,7 +161,8 @@ pub(super) fn read_nodes(
         }
     }
 
-    trailer.ok_or_else(|| {
+    let root = header["root"].as_str().map(str::to_owned);
+    trailer.map(|trailer| (root, trailer)).ok_or_else(|| {
         Failure::refused(format!("{name} is truncated after {count} znodes: export it again"))
     })
 }

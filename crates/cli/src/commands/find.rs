@@ -56,6 +56,12 @@ fn delete_matches(context: &Context<'_>, expression: &Expression) -> Result<(), 
     let (tally, result) = pruning.run(expression.is_dry_run, print);
     let action = if expression.is_dry_run { "Would delete" } else { "Deleted" };
     tally.print(context, action, "deleted", expression.is_dry_run);
+    if expression.tests_emptiness() {
+        context.session.summarize_changes(format!(
+            "{}. Preview it again with --dry-run, because parents may have become empty",
+            tally.text(action)
+        ));
+    }
     result.and(scanned)
 }
 

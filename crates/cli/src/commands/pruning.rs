@@ -28,9 +28,9 @@ pub(super) struct Pruning<'a> {
     reserved: u64,
 }
 
-/// Returns whether a znode is `/zookeeper` or below it, with or without the chroot.
+/// Returns whether a znode is the server's `/zookeeper` or below it.
 pub(super) fn is_system_znode(context: &Context<'_>, path: &str) -> bool {
-    path::is_within(path, SYSTEM) || path::is_within(&context.target.server_path(path), SYSTEM)
+    path::is_within(&context.target.server_path(path), SYSTEM)
 }
 
 impl<'a> Pruning<'a> {

@@ -2,6 +2,8 @@
 
 use crate::formats::acl::{is_masked, split_digest};
 use crate::formats::failure::Failure;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::perms;
 
@@ -23,14 +25,24 @@ impl Edit {
     pub(super) fn entries(add: Vec<Acl>, remove: Vec<Acl>) -> Result<Self, Failure> {
         let problem = if add.iter().chain(&remove).any(|entry| entry.scheme == "auth") {
             "--add and --remove need the identity itself instead of the scheme auth"
-        } else if add.iter().any(is_masked) {
-            "--add needs a password hash instead of the mask x; `oxkeeper digest` prints it"
+        } else if add.iter().any(lacks_hash) {
+            "--add needs a digest entry with a password hash; `oxkeeper digest` prints it"
+        } else if add.iter().chain(&remove).any(is_pattern) {
+            "--add and --remove take no patterns; name each identity"
         } else if add.iter().any(|entry| entry.perms == 0) {
             "--add needs permissions in each entry"
         } else {
             return Ok(Self::Entries { add, remove });
         };
         Err(Failure::refused(problem))
+    }
+
+    /// Returns the entries of `--remove`.
+    pub(super) fn removals(&self) -> &[Acl] {
+        match self {
+            Self::Replace(_) => &[],
+            Self::Entries { remove, .. } => remove,
+        }
     }
 
     /// Returns the new ACL, or `None` if it needs no change.
@@ -76,8 +88,22 @@ impl Edit {
     }
 }
 
+/// Returns whether no password can match a digest entry.
+fn lacks_hash(entry: &Acl) -> bool {
+    /// The length of SHA-1, which is the shortest digest.
+    const MIN_HASH_BYTES: usize = 20;
+    let hash = split_digest(&entry.id).1.and_then(|hash| STANDARD.decode(hash).ok());
+    entry.scheme == "digest" && hash.is_none_or(|hash| hash.len() < MIN_HASH_BYTES)
+}
+
+/// Returns whether an entry looks like a pattern of `find -acl`. A certificate may contain `*`.
+fn is_pattern(entry: &Acl) -> bool {
+    let is_certificate = entry.scheme == "x509";
+    entry.scheme.contains('*') || (!is_certificate && split_digest(&entry.id).0.contains('*'))
+}
+
 /// Returns whether `given` has the identity of `entry`, or `None` if a masked hash hides that.
-fn names(given: &Acl, entry: &Acl) -> Option<bool> {
+pub(super) fn names(given: &Acl, entry: &Acl) -> Option<bool> {
     if given.scheme != "digest" || entry.scheme != "digest" || given.id == entry.id {
         return Some(given.scheme == entry.scheme && given.id == entry.id);
     }
@@ -106,6 +132,23 @@ mod tests {
     use crate::formats::acl::parse;
 
     #[test]
+    fn entries_that_nobody_can_match_are_refused() {
+        let is_accepted = |add: &str, remove: &str| {
+            Edit::entries(parse(add).unwrap(), parse(remove).unwrap()).is_ok()
+        };
+        assert!(is_accepted(
+            "digest:u:2jmj7l5rSw0yVb/vlWAYkK/YBwk=:r,x509:CN=*.a:r",
+            "digest:u:*:"
+        ));
+        for add in ["digest:u:x:r", "digest:u:*:r", "digest:u:password:r", "digest:u:r"] {
+            assert!(!is_accepted(add, "ip:1:"), "{add}");
+        }
+        for remove in ["ip:10.*:", "digest:*:", "*:anyone:w"] {
+            assert!(!is_accepted("ip:1:r", remove), "{remove}");
+        }
+    }
+
+    #[test]
     fn entries_are_edited_unless_that_could_lock_a_user_out() {
         let acl = |text: &str| if text.is_empty() { Vec::new() } else { parse(text).unwrap() };
         for (old, add, remove, expected) in [
@@ -124,7 +167,7 @@ mod tests {
             ("ip:1:ra,ip:2:r", "", "ip:1:a", Err(LAST_ADMIN)),
             ("ip:1:r", "", "ip:1:r", Err(LAST_ENTRY)),
         ] {
-            let new = Edit::entries(acl(add), acl(remove)).unwrap().apply(&acl(old));
+            let new = Edit::Entries { add: acl(add), remove: acl(remove) }.apply(&acl(old));
             assert_eq!(new.map(Option::unwrap_or_default), expected.map(acl), "{old} {remove}");
         }
     }

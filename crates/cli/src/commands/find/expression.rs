@@ -101,6 +101,8 @@ impl Expression {
 
         let mut is_negated = false;
         let mut depths = Vec::new();
+        // An unset variable in a script leaves an empty value, or makes the next option the value.
+        let mut has_missing_value = tokens.iter().any(String::is_empty);
         let mut tokens = tokens.iter().map(String::as_str);
         while let Some(token) = tokens.next() {
             match token {
@@ -126,6 +128,7 @@ impl Expression {
                         depths.push((token, expression.min_depth));
                     }
                     value => {
+                        has_missing_value |= value.strip_prefix('-').is_some_and(is_option);
                         let test = Test::parse(token, value)?;
                         expression.tests.push((test, !is_negated));
                         is_negated = false;
@@ -141,12 +144,16 @@ impl Expression {
         if is_negated {
             return Err(Failure::refused("-not must be followed by a test. See `help find`."));
         }
-        expression.check_deletion(&depths)?;
+        expression.check_deletion(&depths, has_missing_value)?;
         Ok(expression)
     }
 
     /// Refuses a deletion that may be larger than intended. `depths` has each depth option.
-    fn check_deletion(&self, depths: &[(&str, usize)]) -> Result<(), Failure> {
+    fn check_deletion(
+        &self,
+        depths: &[(&str, usize)],
+        has_missing_value: bool,
+    ) -> Result<(), Failure> {
         let is_contradicted = |(option, depth): &(&str, usize)| {
             depths.iter().any(|(other, other_depth)| other == option && other_depth != depth)
         };
@@ -156,12 +163,19 @@ impl Expression {
             Some("-delete needs an explicit path")
         } else if self.tests.is_empty() {
             Some("-delete needs a test other than a depth limit; `deleteall` deletes a subtree")
+        } else if has_missing_value {
+            Some("With -delete, the value of a test must be neither empty nor an option")
         } else if depths.iter().any(is_contradicted) {
             Some("With -delete, a depth limit may be given only once")
         } else {
             None
         };
         problem.map_or(Ok(()), |it| Err(Failure::refused(format!("{it}. See `help find`."))))
+    }
+
+    /// Returns whether a parent can begin to match because its children were deleted.
+    pub(super) fn tests_emptiness(&self) -> bool {
+        self.tests.iter().any(|test| matches!(test, (Test::Empty, true)))
     }
 
     /// Returns whether a test asks for ephemeral znodes, which `-delete` otherwise keeps.
@@ -252,6 +266,11 @@ fn take_value<'a>(
         Some(row) if !row.has_value() => Ok(""),
         Some(row) => rest.next().ok_or_else(|| invalid(ParseError::MissingArgument(row.name))),
     }
+}
+
+/// Returns whether this is an option without its first hyphen.
+fn is_option(name: &str) -> bool {
+    name == "-dry-run" || OPTIONS.iter().any(|row| row.name == name)
 }
 
 impl Test {
@@ -429,6 +448,9 @@ mod tests {
             ("app", "Unexpected argument: `app`"),
             ("/ -mindepth 1 -delete", "-delete needs a test"),
             ("-empty -delete", "-delete needs an explicit path"),
+            ("/ -value '' -delete", "With -delete, the value"),
+            ("/ ! -name --dry-run -delete", "With -delete, the value"),
+            ("/ ! -name -empty -delete", "With -delete, the value"),
             ("/ -empty ! -delete", "-not must be followed by a test"),
             ("/ -empty -maxdepth 1 -maxdepth 2 -delete", "With -delete, a depth limit"),
             ("/ -empty --dry-run", "--dry-run needs -delete"),

@@ -54,9 +54,12 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         Some(_) => Progress::znodes("Exporting", None),
         None => context.progress_beside_output("Exporting"),
     };
+    // Below a chroot, a znode named `zookeeper` belongs to the application.
+    let has_chroot = context.target.server_path("/") != "/";
     walk::visit(context.session, root, walk::Leaves::Skip, &mut |path| {
         progress.add(1);
-        if export::is_system_znode(root, path) { Ok(()) } else { exporter.request_znode(path) }
+        let is_omitted = !has_chroot && export::is_system_znode(root, path);
+        if is_omitted { Ok(()) } else { exporter.request_znode(path) }
     })?;
     while !exporter.in_flight.is_empty() {
         exporter.await_oldest()?;

@@ -1,11 +1,12 @@
 //! `import`, in three passes over an export. The first validates the file, and the second compares
 //! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
-//! request, also after a failure. `--delete` selects its znodes before the first write, and
-//! deletes them after the last.
+//! request, also after a failure. `--delete` deletes before the other writes, because
+//! those may take away its permission, or need the room in a quota.
 
 use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, Comparison, OnExisting, Plan, State};
 use super::report::{MAX_LISTED_ZNODES, Report};
+use super::surplus::Surplus;
 use super::{file_failure, quotas, surplus, target_path};
 use crate::commands::admin_rpc::format_cell;
 use crate::commands::pruning::Pruning;
@@ -59,24 +60,33 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let surplus = if is_dry_run || source.deletes {
         surplus::find(context, root, source.deletes, is_expected)?
     } else {
-        Pruning::new(context, false)
+        Surplus { znodes: Pruning::new(context, false), is_complete: true }
     };
 
     source.filter.report();
     plan.warn();
     quotas::warn(context, root, &source.quotas)?;
     if is_dry_run {
-        return print_dry_run(context, plan, &surplus, source.deletes, max_children);
+        print_dry_run(context, plan, &surplus.znodes, source.deletes, max_children)?;
+        return if surplus.is_complete { Ok(()) } else { Err(Failure::Reported) };
     }
     let (states, sequences) = plan.approve()?;
 
     let total = states.len() as u64;
-    let report = Report::new(root, total, source.count - total);
+    let mut report = Report::new(root, total, source.count - total);
+    let (tally, deleted) = surplus.znodes.run(false, |_| {});
+    report.deletion = source.deletes.then_some(tally);
+    // Znodes that must stay do not prevent the rest of the import.
+    let deleted = match deleted {
+        Ok(()) | Err(Failure::Reported) => deleted,
+        Err(failure) => return Err(report.print_incomplete(context, failure)),
+    };
+
     let in_flight = RequestWindow::for_known_sizes();
     let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
     let result = importer.import_all(&source, &states);
 
-    let mut report = importer.report;
+    let report = importer.report;
     // A failed request takes precedence over a read error or a signal.
     let request_failure = report.failure().cloned();
     let other_failure = result.and_then(|()| Ok(interrupt::check()?)).err();
@@ -84,21 +94,13 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         return Err(report.print_incomplete(context, failure));
     }
 
-    let (tally, deleted) = surplus.run(false, |_| {});
-    report.deletion = source.deletes.then_some(tally);
-    match deleted {
-        // Znodes that must stay do not prevent the rest of the import.
-        Ok(()) | Err(Failure::Reported) => {
-            let restored = restore_counters(context, &report, sequences, max_children);
-            if deleted.is_err()
-                && let Err(failure) = &restored
-            {
-                context.console.failure(failure);
-            }
-            deleted.and(restored)
-        }
-        Err(failure) => Err(report.print_incomplete(context, failure)),
+    let restored = restore_counters(context, &report, sequences, max_children);
+    if deleted.is_err()
+        && let Err(failure) = &restored
+    {
+        context.console.failure(failure);
     }
+    deleted.and(restored)
 }
 
 /// Prints the znodes that the file lacks, and the summary. Fails if the import would.
@@ -168,7 +170,8 @@ impl<'a> Source<'a> {
         let mut count = 0;
         // Show progress only for a regular file: other input may be typed on the same terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
-        let Trailer { quotas, .. } = read_nodes(name, deletes, &mut |node| {
+        let target = deletes.then(|| context.target.server_path(arguments.operand(2)));
+        let Trailer { quotas, .. } = read_nodes(name, target.as_deref(), &mut |node| {
             progress.add(1);
             filter.note(&node, &progress);
             if filter.includes(&node) {
@@ -196,13 +199,14 @@ impl<'a> Source<'a> {
         };
         match &self.buffered {
             Some(nodes) => nodes.iter().cloned().try_for_each(admit),
-            None => read_nodes(self.name, self.deletes, &mut admit).map(drop),
+            None => read_nodes(self.name, None, &mut admit).map(drop),
         }
     }
 }
 
-/// Reads an export, and passes on its znodes in order. Returns its last line.
-fn read_nodes(name: &str, must_be_complete: bool, each: Visitor<'_>) -> Result<Trailer, Failure> {
+/// Reads an export, and passes on its znodes in order. Returns its last line. `pruned` is the
+/// server's path below which `--delete` deletes.
+fn read_nodes(name: &str, pruned: Option<&str>, each: Visitor<'_>) -> Result<Trailer, Failure> {
     let source = files::open_input(name).map_err(|error| file_failure("read", name, &error))?;
     let mut outcome = export_file::read_nodes(name, source, each);
     // Error messages quote the file's content, which may contain control characters.
@@ -210,8 +214,19 @@ fn read_nodes(name: &str, must_be_complete: bool, each: Visitor<'_>) -> Result<T
         *message = text::escape_controls(message);
     }
 
-    let trailer = outcome?;
-    if must_be_complete && !trailer.is_complete {
+    let (root, trailer) = outcome?;
+    let Some(pruned) = pruned else { return Ok(trailer) };
+    // As with `cp`, a user may name the parent of the copy. That would delete all its siblings.
+    if let Some(root) =
+        root.filter(|root| root != pruned && path::is_within(root, pruned.trim_end_matches('/')))
+    {
+        return Err(Failure::refused(format!(
+            "{name} is an export of {root}, but --delete would replace all of {pruned}. Import it \
+             to {root}, or change \"root\" in its first line if you mean that",
+            root = format_cell(&root)
+        )));
+    }
+    if !trailer.is_complete {
         return Err(Failure::refused(format!(
             "--delete needs an export of a whole subtree, but the last line of {name} lacks \
              \"complete\":true. Export it again with this release, and without --only"
@@ -356,6 +371,15 @@ impl Importer<'_> {
                 let acl = acl.map(wait).filter(|result| {
                     !(is_masked && result.as_ref().is_err_and(|it| it.is(ErrorCode::NO_AUTH)))
                 });
+
+                // Another client has deleted the znode since the check.
+                if data
+                    .iter()
+                    .chain(&acl)
+                    .any(|it| it.as_ref().is_err_and(|it| it.is(ErrorCode::NO_NODE)))
+                {
+                    return self.create(path.clone(), node);
+                }
                 self.note_replacement(&path, &node, data, acl);
             }
         }
@@ -386,15 +410,15 @@ impl Importer<'_> {
         }
 
         let session = self.context.session;
-        let value = node.data.as_deref().unwrap_or_default();
+        let value = node.data.as_deref();
         let data = (!comparison.is_same_data).then(|| {
             let wire = wire_text(&path);
-            let set = Operation::SetData { path: &wire, data: Some(value), version: ANY_VERSION };
+            let set = Operation::SetData { path: &wire, data: value, version: ANY_VERSION };
             session.send(&set, &path)
         });
         let acl = sets_acl.then(|| session.request_set_acl(&path, &node.acl, ANY_VERSION));
 
-        let bytes = value.len();
+        let bytes = value.map_or(0, <[u8]>::len);
         let is_masked = comparison.acl == AclMatch::Masked;
         self.in_flight.push((path, node, Requests::Replace { data, acl, is_masked }), bytes);
     }

@@ -338,7 +338,11 @@ impl<'a> Plan<'a> {
             _ => AclMatch::Different,
         };
         self.masked += u64::from(acl == AclMatch::Masked);
-        let is_same_data = data.unwrap_or_default() == node.data.as_deref().unwrap_or_default();
+        // Null and empty data are no conflict, but Java clients can tell them apart.
+        let is_same_data = match self.on_existing {
+            OnExisting::Replace => data == node.data.as_deref(),
+            _ => data.unwrap_or_default() == node.data.as_deref().unwrap_or_default(),
+        };
 
         // The server may delete a znode of any kind but persistent, and no request changes a kind.
         let kind = Kind::of(stat.ephemeral_owner);

@@ -8,6 +8,13 @@ use crate::formats::failure::Failure;
 use crate::terminal::progress::Progress;
 use oxkeeper_proto::ErrorCode;
 
+/// The znodes that an export lacks.
+pub(super) struct Surplus<'a> {
+    pub znodes: Pruning<'a>,
+    /// False if some children could not be listed.
+    pub is_complete: bool,
+}
+
 /// Selects the znodes below `root` for which `is_expected` is false. Ephemeral znodes belong to the
 /// sessions of their ensemble, and are not compared.
 ///
@@ -18,9 +25,10 @@ pub(super) fn find<'a>(
     root: &str,
     deletes: bool,
     is_expected: impl Fn(&str) -> bool,
-) -> Result<Pruning<'a>, Failure> {
+) -> Result<Surplus<'a>, Failure> {
     let progress = Progress::znodes("Looking for other znodes", None);
     let mut surplus = Pruning::new(context, false);
+    let mut is_complete = true;
     let mut walk = Walk::new(context.session, root, usize::MAX, Leaves::Skip);
     while let Some(batch) = walk.next_batch()? {
         progress.add(batch.len() as u64);
@@ -33,7 +41,8 @@ pub(super) fn find<'a>(
                         "Nothing was imported: {problem}. --delete needs READ permission"
                     )));
                 }
-                progress.suspend(|| context.console.error(&format!("Warning: {problem}")));
+                is_complete = false;
+                progress.suspend(|| context.console.error(&format!("Not compared: {problem}")));
             }
 
             if znode.depth == 0 || znode.is_ephemeral() || is_expected(&znode.path) {
@@ -43,5 +52,5 @@ pub(super) fn find<'a>(
             }
         }
     }
-    Ok(surplus)
+    Ok(Surplus { znodes: surplus, is_complete })
 }
