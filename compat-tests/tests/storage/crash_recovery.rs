@@ -54,6 +54,8 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
     let mut random = rng();
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(CLIENTS, DEPTH, seed());
+    // ZooKeeper takes over at times, and must accept the sessions' passwords.
+    let options = || options().line("oxkeeper.compatibleWith", "3.9");
     let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
     for cycle in 0..cycles {
         let address = server.address();
