@@ -29,8 +29,6 @@ pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending,
 
 /// The types of requests and events, so that callers need no dependency on this crate.
 pub use oxkeeper_client as client;
-#[doc(hidden)]
-pub use tls::is_tls_error;
 
 /// Compiles the code in the manual's page.
 #[cfg(doctest)]

@@ -83,7 +83,7 @@ fn failure(error: SessionError) -> io::Error {
 }
 
 /// Returns whether TLS itself has failed, and not its socket.
-pub fn is_tls_error(error: &io::Error) -> bool {
+pub(crate) fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<SessionError>())
 }
 

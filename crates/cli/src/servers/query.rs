@@ -188,12 +188,12 @@ impl AdminServer {
 
 /// Turns a failed TLS handshake into a denial, so that it is shown.
 fn explain_https_failure(error: io::Error) -> io::Error {
-    if !oxkeeper_driver::is_tls_error(&error) {
+    if !matches!(error.kind(), ErrorKind::Other | ErrorKind::ConnectionReset) {
         return error;
     }
     let reason = format!(
-        "TLS with the AdminServer failed: {error}. It uses the server's ssl.quorum.keyStore and \
-         ssl.quorum.trustStore."
+        "HTTPS to the AdminServer failed: {error}. Check its port (top -a PORT), and the \
+         certificates: it uses the server's ssl.quorum.keyStore and ssl.quorum.trustStore."
     );
     io::Error::new(ErrorKind::PermissionDenied, reason)
 }
