@@ -178,9 +178,8 @@ fn import_writes_differences_and_deletes_only_with_a_complete_export() {
 }
 
 #[test]
-fn import_deletes_before_it_tightens_acls_and_tells_null_from_empty_data() {
+fn import_tells_null_from_empty_data() {
     let (fixture, mut client) = Fixture::start(Subject::Oxkeeper);
-    client.call_ok(&request::set_acl("/t/b", &[acl(READ | ADMIN, "world", "anyone")], -1));
     client.call_ok(&request::set_data("/t/a", None, -1));
     fixture.run("export /t file", 0);
     client.call_all_ok(&["/u", "/u/a", "/u/b", "/u/b/old"].map(|path| request::create(path, "")));
@@ -201,6 +200,10 @@ fn below_a_chroot_a_znode_named_zookeeper_is_exported() {
     command.args(["-server", &format!("{}/t", fixture.server.address()), "export", "/"]);
     let export = run(command, &fixture.directory.path, "").output;
     assert!(export.contains(r#""path":"/zookeeper""#), "{export}");
+    assert!(export.contains(r#""root":"/t""#), "{export}");
+
+    fs::write(fixture.directory.path.join("file"), export).expect("a file");
+    fixture.expect(&[("import -f file /", 1, "would replace the server's own /zookeeper")]);
 }
 
 #[test]

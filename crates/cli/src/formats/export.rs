@@ -77,7 +77,7 @@ impl Node {
     }
 }
 
-/// Returns the first line.
+/// Returns the first line. `root` is the exported path on the server, including any chroot.
 pub fn header(root: &str) -> String {
     json!({"format": FORMAT, "version": FORMAT_VERSION, "root": root}).to_string()
 }

@@ -90,8 +90,8 @@ impl Edit {
 
 /// Returns whether no password can match a digest entry.
 fn lacks_hash(entry: &Acl) -> bool {
-    /// The length of SHA-1, which is the shortest digest.
-    const MIN_HASH_BYTES: usize = 20;
+    /// The length of MD5, which is the shortest digest.
+    const MIN_HASH_BYTES: usize = 16;
     let hash = split_digest(&entry.id).1.and_then(|hash| STANDARD.decode(hash).ok());
     entry.scheme == "digest" && hash.is_none_or(|hash| hash.len() < MIN_HASH_BYTES)
 }

@@ -128,7 +128,7 @@ impl Expression {
                         depths.push((token, expression.min_depth));
                     }
                     value => {
-                        has_missing_value |= value.strip_prefix('-').is_some_and(is_option);
+                        has_missing_value |= is_option(value);
                         let test = Test::parse(token, value)?;
                         expression.tests.push((test, !is_negated));
                         is_negated = false;
@@ -268,9 +268,9 @@ fn take_value<'a>(
     }
 }
 
-/// Returns whether this is an option without its first hyphen.
-fn is_option(name: &str) -> bool {
-    name == "-dry-run" || OPTIONS.iter().any(|row| row.name == name)
+fn is_option(token: &str) -> bool {
+    matches!(token, "!" | "-a" | "-and" | "-print" | "--dry-run")
+        || OPTIONS.iter().any(|row| token.strip_prefix('-') == Some(row.name))
 }
 
 impl Test {
@@ -450,6 +450,7 @@ mod tests {
             ("-empty -delete", "-delete needs an explicit path"),
             ("/ -value '' -delete", "With -delete, the value"),
             ("/ ! -name --dry-run -delete", "With -delete, the value"),
+            ("/ ! -name ! -empty -delete", "With -delete, the value"),
             ("/ ! -name -empty -delete", "With -delete, the value"),
             ("/ -empty ! -delete", "-not must be followed by a test"),
             ("/ -empty -maxdepth 1 -maxdepth 2 -delete", "With -delete, a depth limit"),

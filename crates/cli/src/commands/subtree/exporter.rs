@@ -48,7 +48,7 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         out: &mut *out,
         name,
     };
-    exporter.write_line(export::header(root))?;
+    exporter.write_line(export::header(&context.target.server_path(root)))?;
 
     let progress = match file {
         Some(_) => Progress::znodes("Exporting", None),

@@ -1,7 +1,7 @@
 //! `import`, in three passes over an export. The first validates the file, and the second compares
 //! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
-//! request, also after a failure. `--delete` deletes before the other writes, because
-//! those may take away its permission, or need the room in a quota.
+//! request, also after a failure. `--delete` selects its znodes before the first write, and
+//! deletes them after the last, so that a failed import deletes nothing.
 
 use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, Comparison, OnExisting, Plan, State};
@@ -24,6 +24,7 @@ use crate::terminal::progress::Progress;
 use oxkeeper_driver::client::{CreateMode, Operation, wire_text};
 use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_proto::ErrorCode;
+use oxkeeper_proto::path::SYSTEM;
 use serde_json::json;
 use std::fs;
 
@@ -73,7 +74,19 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let (states, sequences) = plan.approve()?;
 
     let total = states.len() as u64;
-    let mut report = Report::new(root, total, source.count - total);
+    let report = Report::new(root, total, source.count - total);
+    let in_flight = RequestWindow::for_known_sizes();
+    let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
+    let result = importer.import_all(&source, &states);
+
+    let mut report = importer.report;
+    // A failed request takes precedence over a read error or a signal.
+    let request_failure = report.failure().cloned();
+    let other_failure = result.and_then(|()| Ok(interrupt::check()?)).err();
+    if let Some(failure) = request_failure.or(other_failure) {
+        return Err(report.print_incomplete(context, failure));
+    }
+
     let (tally, deleted) = surplus.znodes.run(false, |_| {});
     report.deletion = source.deletes.then_some(tally);
     // Znodes that must stay do not prevent the rest of the import.
@@ -81,18 +94,6 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         Ok(()) | Err(Failure::Reported) => deleted,
         Err(failure) => return Err(report.print_incomplete(context, failure)),
     };
-
-    let in_flight = RequestWindow::for_known_sizes();
-    let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
-    let result = importer.import_all(&source, &states);
-
-    let report = importer.report;
-    // A failed request takes precedence over a read error or a signal.
-    let request_failure = report.failure().cloned();
-    let other_failure = result.and_then(|()| Ok(interrupt::check()?)).err();
-    if let Some(failure) = request_failure.or(other_failure) {
-        return Err(report.print_incomplete(context, failure));
-    }
 
     let restored = restore_counters(context, &report, sequences, max_children);
     if deleted.is_err()
@@ -170,11 +171,18 @@ impl<'a> Source<'a> {
         let mut count = 0;
         // Show progress only for a regular file: other input may be typed on the same terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
-        let target = deletes.then(|| context.target.server_path(arguments.operand(2)));
-        let Trailer { quotas, .. } = read_nodes(name, target.as_deref(), &mut |node| {
+        let target = context.target.server_path(arguments.operand(2));
+        let is_whole_tree = target == "/";
+        let Trailer { quotas, .. } = read_nodes(name, deletes.then_some(&target), &mut |node| {
             progress.add(1);
             filter.note(&node, &progress);
             if filter.includes(&node) {
+                if is_whole_tree && path::is_within(&node.path, SYSTEM) {
+                    return Err(Failure::refused(format!(
+                        "{name} has a znode that would replace the server's own {SYSTEM}. Import \
+                         it to another path, or with a chroot"
+                    )));
+                }
                 if !opens_acls && !arguments.parsed.has("m") {
                     refuse_masked(name, &node)?;
                 }
