@@ -36,6 +36,9 @@ use std::time::Duration;
 /// How long a signal handler waits for threads that it may be blocking.
 const SIGNAL_CLOSE_WAIT_MS: u64 = 250;
 
+/// From this length of the queued requests, the caller tries to send them itself.
+const LONG_BATCH_BYTES: usize = 256 << 10;
+
 /// Requests and signals for the I/O thread.
 #[derive(Default)]
 struct Requests {
@@ -94,11 +97,14 @@ impl Shared {
         // has taken its last batch, and would never complete.
         self.common.check_usable()?;
         requests.batch.push(&self.chroot, tag, operation)?;
-        if !requests.is_asleep {
+        // A caller that queues large requests holds this lock most of the time. The I/O thread could
+        // then send nothing, and the whole queue would need new memory.
+        let is_long = requests.batch.byte_count() >= LONG_BATCH_BYTES && lifecycle.is_owner();
+        if !requests.is_asleep && !is_long {
             return Ok(());
         }
 
-        if tag & SYNCHRONOUS != 0
+        if (tag & SYNCHRONOUS != 0 || is_long)
             && let Some(mut connection) = self.connection.try_lock()
             && connection.client.state().is_connected()
         {

@@ -113,7 +113,8 @@ struct Closing {
 ///
 /// 1. Call [`Client::poll`] until it returns `None`, and execute each [`Output`]. Some ask for an
 ///    answer, which is an [`Input`] at any later time.
-/// 2. Write [`Client::unsent`] to the socket, and report the count with [`Client::sent`].
+/// 2. Write [`Client::unsent`] to the socket, and report the count with [`Client::sent`]. Repeat
+///    this until it is empty, or the socket is full.
 /// 3. Set a timer for [`Client::next_timer_ms`], and pass [`Input::Tick`] when it is due.
 ///
 /// `now_ms` is a clock that never goes back, with any beginning.
@@ -213,10 +214,10 @@ impl Client {
         if self.outputs.is_empty() { None } else { self.poll_queue() }
     }
 
-    /// Bytes to write to the socket.
+    /// The next bytes to write to the socket. More may follow once these are [sent](Self::sent).
     #[inline]
     pub fn unsent(&self) -> &[u8] {
-        self.link.unsent.rest()
+        self.link.unsent.front()
     }
 
     /// Removes the first `count` bytes of [`Self::unsent`], which the socket has taken.
@@ -237,8 +238,8 @@ impl Client {
         }
     }
 
-    /// Returns whether the client has freed its buffers since the last call, because it is idle or
-    /// has no server. The caller can then free its own.
+    /// Returns whether the client has freed its buffers since the last call, as it does once per
+    /// ping interval, and when it has no server. The caller can then free its own.
     pub fn take_idle_hint(&mut self) -> bool {
         std::mem::take(&mut self.link.is_released)
     }
@@ -266,7 +267,7 @@ impl Client {
         self.check_usable()?;
 
         let is_open = self.phase == Phase::Open;
-        let open = is_open.then(|| self.link.unsent.tail());
+        let open = is_open.then_some(&mut self.link.unsent);
         self.requests.add(self.now_ms, open, &self.options.chroot, tag, operation)?;
         if !is_open {
             self.cancel_backoff();
@@ -284,14 +285,14 @@ impl Client {
         }
 
         if let Err(error) = self.check_usable() {
-            let requests = batch.requests.drain(..).map(|(_, pending)| pending).collect();
+            let requests = batch.requests.drain(..).collect();
             *batch = RequestBatch::default();
             self.outputs.push(QueuedOutput::Failed { requests, error: error.code() });
             return;
         }
 
         let is_open = self.phase == Phase::Open;
-        let open = is_open.then(|| self.link.unsent.tail());
+        let open = is_open.then_some(&mut self.link.unsent);
         self.requests.add_batch(self.now_ms, open, batch);
         if !is_open {
             self.cancel_backoff();

@@ -16,6 +16,7 @@ mod buffers;
 mod chroot;
 mod client;
 mod connect_string;
+mod frame_queue;
 mod log_event;
 mod operation;
 mod options;

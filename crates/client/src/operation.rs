@@ -1,5 +1,6 @@
 //! Requests and their encoding.
 
+use crate::frame_queue::FrameQueue;
 use crate::{Chroot, WatcherId, path};
 use oxkeeper_proto::owner::TTL_MASK as MAX_TTL_MS;
 use oxkeeper_proto::{ErrorCode, OpCode, Write};
@@ -377,9 +378,9 @@ pub(crate) struct Pending {
 #[derive(Debug, Default)]
 pub struct RequestBatch {
     /// Frames whose xids are still 0.
-    pub(crate) bytes: Vec<u8>,
-    /// Position of each frame, and its request.
-    pub(crate) requests: Vec<(usize, Pending)>,
+    pub(crate) frames: FrameQueue,
+    /// The request of each frame.
+    pub(crate) requests: Vec<Pending>,
 }
 
 impl RequestBatch {
@@ -394,9 +395,8 @@ impl RequestBatch {
         tag: u64,
         operation: &Operation<'_>,
     ) -> Result<(), SubmitError> {
-        let at = self.bytes.len();
-        let (op, effect) = encode_frame(&mut self.bytes, chroot, 0, operation)?;
-        self.requests.push((at, Pending { tag, xid: 0, op, effect, submitted_ms: 0 }));
+        let (op, effect) = encode_frame(self.frames.tail(), chroot, 0, operation)?;
+        self.requests.push(Pending { tag, xid: 0, op, effect, submitted_ms: 0 });
         Ok(())
     }
 
@@ -412,7 +412,7 @@ impl RequestBatch {
 
     /// Returns the number of bytes in all frames.
     pub fn byte_count(&self) -> usize {
-        self.bytes.len()
+        self.frames.len()
     }
 }
 
@@ -626,6 +626,10 @@ fn put_data(out: &mut Vec<u8>, data: Option<&[u8]>) -> Result<(), SubmitError> {
     if data.is_some_and(|data| data.len() > MAX_BODY_BYTES) {
         return Err(SubmitError::BadArguments);
     }
+
+    // Without room for the fields that follow, a large buffer would be doubled for them.
+    const FOLLOWING_BYTES: usize = 256;
+    out.reserve(data.map_or(0, <[u8]>::len) + FOLLOWING_BYTES);
     out.buffer(data);
     Ok(())
 }

@@ -149,6 +149,9 @@ impl Client {
 
         if self.requests.is_empty() && self.now_ms >= self.ping_due_ms() {
             self.ping();
+        } else if self.now_ms >= self.link.last_released_ms + self.session.ping_interval_ms() {
+            // A busy client never pings, but should not keep the buffers of its largest burst.
+            self.release_buffers();
         }
         if self.state == State::ReadOnly
             && self.probe.next_ms().is_some_and(|due_ms| self.now_ms >= due_ms)
@@ -161,7 +164,7 @@ impl Client {
     }
 
     fn release_buffers(&mut self) {
-        self.link.release();
+        self.link.release(self.now_ms);
         self.requests.release();
         self.outputs.release();
     }
@@ -337,7 +340,7 @@ impl Client {
             credentials.push_request(out);
         }
         self.watches.push_set_watches(self.session.last_zxid, SET_WATCHES_XID, out);
-        self.requests.send_held(out);
+        self.requests.send_held(&mut self.link.unsent);
         self.deadlines.clear_unsent();
 
         self.outputs.push(QueuedOutput::Session(self.state));

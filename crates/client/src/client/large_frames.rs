@@ -6,7 +6,7 @@ use super::link::Buffer;
 use super::{Client, Phase};
 
 /// The minimum length of a frame that is received into a buffer of its own.
-pub const MIN_LARGE_FRAME_BYTES: usize = 64 << 10;
+pub const MIN_LARGE_FRAME_BYTES: usize = 16 << 10;
 
 /// The padding in front of a large frame. The data of a `getData` reply begins at byte 24 of the
 /// frame, after the length prefix (4), the reply header (16) and the data length (4). The padding

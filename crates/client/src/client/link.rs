@@ -1,6 +1,7 @@
 //! The send and receive buffers of the current connection, and the times of their last activity.
 
 use crate::clear_or_free;
+use crate::frame_queue::FrameQueue;
 
 /// A buffer is compacted once this many bytes, and at least half of it, are consumed.
 const COMPACT_BYTES: usize = 64 * 1024;
@@ -8,7 +9,7 @@ const COMPACT_BYTES: usize = 64 * 1024;
 /// The connection's buffers. Its stage is [`super::Phase`].
 #[derive(Debug)]
 pub(super) struct Link {
-    pub unsent: Buffer,
+    pub unsent: FrameQueue,
     pub received: Buffer,
     pub last_sent_ms: u64,
     pub last_received_ms: u64,
@@ -16,17 +17,19 @@ pub(super) struct Link {
     pub has_answered: bool,
     /// Whether the buffers were freed since the last [`super::Client::take_idle_hint`].
     pub is_released: bool,
+    pub last_released_ms: u64,
 }
 
 impl Link {
     pub(super) fn new(now_ms: u64) -> Self {
         Self {
-            unsent: Buffer::default(),
+            unsent: FrameQueue::default(),
             received: Buffer::default(),
             last_sent_ms: now_ms,
             last_received_ms: now_ms,
             has_answered: false,
             is_released: false,
+            last_released_ms: now_ms,
         }
     }
 
@@ -44,18 +47,18 @@ impl Link {
     }
 
     /// Frees the memory of empty buffers.
-    pub(super) fn release(&mut self) {
+    pub(super) fn release(&mut self, now_ms: u64) {
         self.is_released = true;
-        for buffer in [&mut self.unsent, &mut self.received] {
-            if buffer.is_empty() {
-                *buffer = Buffer::default();
-            }
+        self.last_released_ms = now_ms;
+        self.unsent.release();
+        if self.received.is_empty() {
+            self.received = Buffer::default();
         }
     }
 
     /// Bytes allocated.
     pub(super) fn capacity(&self) -> usize {
-        self.unsent.bytes.capacity() + self.received.bytes.capacity()
+        self.unsent.capacity() + self.received.bytes.capacity()
     }
 }
 
@@ -75,14 +78,6 @@ impl Buffer {
 
     pub(super) fn is_empty(&self) -> bool {
         self.start == self.bytes.len()
-    }
-
-    pub(super) fn consume(&mut self, count: usize) {
-        self.start += count;
-        assert!(self.start <= self.bytes.len(), "{count} bytes consumed, but the buffer has fewer");
-        if self.is_empty() {
-            self.clear();
-        }
     }
 
     /// Returns the vector to append to.

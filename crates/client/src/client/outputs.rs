@@ -54,7 +54,7 @@ impl Outputs {
         self.queue.is_empty()
     }
 
-    /// Frees unused memory while the connection is idle.
+    /// Frees unused memory.
     pub(super) fn release(&mut self) {
         self.queue.shrink_to_fit();
     }

@@ -1,9 +1,10 @@
 //! Requests in flight: their xids, and their frames while there is no open connection.
 
+use crate::frame_queue::FrameQueue;
 use crate::operation::{
     Pending, REQUEST_HEADER_BYTES, RequestBatch, WatchEffect, XID_OFFSET, encode_frame,
 };
-use crate::{Chroot, NotedRequest, Operation, SubmitError, clear_or_free};
+use crate::{Chroot, NotedRequest, Operation, SubmitError};
 use oxkeeper_proto::{OpCode, Reader};
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ pub(super) struct Requests {
     in_flight: VecDeque<Pending>,
     /// The encoded requests that wait for a connection to open. While there are any, no request in
     /// `in_flight` has been sent.
-    held: Vec<u8>,
+    held: FrameQueue,
     /// Requests for [`crate::Client::take_noted`]; `None` while they are not noted.
     recorded: Option<Vec<NotedRequest>>,
 }
@@ -25,7 +26,7 @@ impl Requests {
         Self {
             next_xid: first_xid.max(1),
             in_flight: VecDeque::new(),
-            held: Vec::new(),
+            held: FrameQueue::default(),
             recorded: None,
         }
     }
@@ -36,13 +37,13 @@ impl Requests {
     pub(super) fn add(
         &mut self,
         now_ms: u64,
-        open: Option<&mut Vec<u8>>,
+        open: Option<&mut FrameQueue>,
         chroot: &Chroot,
         tag: u64,
         operation: &Operation<'_>,
     ) -> Result<(), SubmitError> {
         let xid = self.next_xid;
-        let out = open.unwrap_or(&mut self.held);
+        let out = open.unwrap_or(&mut self.held).tail();
         let start = out.len();
         let (op, effect) = encode_frame(out, chroot, xid, operation)?;
         if let Some(recorded) = &mut self.recorded {
@@ -58,32 +59,24 @@ impl Requests {
     pub(super) fn add_batch(
         &mut self,
         now_ms: u64,
-        open: Option<&mut Vec<u8>>,
+        open: Option<&mut FrameQueue>,
         batch: &mut RequestBatch,
     ) {
-        let out = open.unwrap_or(&mut self.held);
-        let base = out.len();
-        if out.is_empty() {
-            std::mem::swap(out, &mut batch.bytes);
-        } else {
-            out.append(&mut batch.bytes);
-        }
-
         self.in_flight.reserve(batch.requests.len());
-        for (at, mut pending) in batch.requests.drain(..) {
+        let mut requests = batch.requests.drain(..);
+        batch.frames.visit_frames(|frame| {
+            let mut pending = requests.next().expect("each frame has a request");
             pending.submitted_ms = now_ms;
-            pending.xid = self.next_xid;
-            self.next_xid = following_xid(self.next_xid);
+            pending.xid = self.take_xid();
 
-            let at = base + at + XID_OFFSET;
-            out[at..at + 4].copy_from_slice(&pending.xid.to_be_bytes());
+            frame[XID_OFFSET..][..4].copy_from_slice(&pending.xid.to_be_bytes());
             if let Some(recorded) = &mut self.recorded {
-                recorded.push(record(&out[at - XID_OFFSET..], pending.xid, pending.op));
+                recorded.push(record(frame, pending.xid, pending.op));
             }
             self.in_flight.push_back(pending);
-        }
+        });
 
-        clear_or_free(&mut batch.bytes);
+        open.unwrap_or(&mut self.held).append(&mut batch.frames);
     }
 
     /// Sets what the reply to the newest request does to the watches.
@@ -114,14 +107,13 @@ impl Requests {
     }
 
     /// Moves the held frames to a connection that has opened.
-    pub(super) fn send_held(&mut self, out: &mut Vec<u8>) {
+    pub(super) fn send_held(&mut self, out: &mut FrameQueue) {
         out.append(&mut self.held);
-        clear_or_free(&mut self.held);
     }
 
     /// Removes all requests, sent or not.
     pub(super) fn take_all(&mut self) -> VecDeque<Pending> {
-        clear_or_free(&mut self.held);
+        self.held.clear();
         std::mem::take(&mut self.in_flight)
     }
 
@@ -143,9 +135,9 @@ impl Requests {
         self.recorded.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Frees unused memory while the connection is idle.
+    /// Frees unused memory.
     pub(super) fn release(&mut self) {
-        self.held.shrink_to_fit();
+        self.held.release();
         self.in_flight.shrink_to_fit();
     }
 

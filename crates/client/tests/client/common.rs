@@ -131,8 +131,11 @@ impl TestClient {
 
     /// Returns the frames that the client has sent since the last call, without length fields.
     pub(crate) fn sent(&mut self) -> Vec<Vec<u8>> {
-        let bytes = self.client.unsent().to_vec();
-        self.client.sent(self.now_ms, bytes.len());
+        let mut bytes = Vec::new();
+        while let chunk @ [_, ..] = self.client.unsent() {
+            bytes.extend_from_slice(chunk);
+            self.client.sent(self.now_ms, chunk.len());
+        }
         let mut rest = &bytes[..];
         let mut frames = Vec::new();
         while !rest.is_empty() {

@@ -1195,3 +1195,19 @@ fn requests_are_recorded_on_demand() {
     client.submit(0, 5, &get(b"/after")).unwrap();
     assert!(client.take_noted().is_empty());
 }
+
+#[test]
+fn a_client_that_is_too_busy_to_ping_releases_its_memory_too() {
+    let mut world = TestClient::open("127.0.0.1:1");
+    let burst = Operation::SetData { path: b"/a", data: Some(&[0; 30_000]), version: -1 };
+    world.submit(0, &burst).expect("the session is open");
+
+    for xid in 1..=10 {
+        assert_eq!(world.sent_headers().len(), 1, "no ping is due");
+        world.reply(xid, 1, ErrorCode::OK, b"");
+        assert!(xid > 1 || world.client.held_bytes() > 30_000);
+        world.advance(TIMEOUT_MS as u64 / 10);
+        world.submit(0, &get(b"/a")).expect("the session is open");
+    }
+    assert!(world.client.held_bytes() < 1000, "{}", world.client.held_bytes());
+}
