@@ -67,14 +67,22 @@ struct Escaper<'a, 'b> {
 impl fmt::Write for Escaper<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let mut written = 0;
-        for (at, character) in text.char_indices() {
+        // Most text is printable ASCII, which is skipped without decoding it.
+        let mut next = 0;
+        while let Some(skipped) =
+            text.as_bytes()[next..].iter().position(|it| !(b' '..=b'~').contains(it))
+        {
+            let at = next + skipped;
+            let character = text[at..].chars().next().expect("a byte was found");
+            next = at + character.len_utf8();
+
             let is_escaped =
                 if self.is_controls_only { character.is_control() } else { is_unsafe(character) };
             if !is_escaped || self.kept.contains(&character) {
                 continue;
             }
             self.out.write_str(&text[written..at])?;
-            written = at + character.len_utf8();
+            written = next;
             match self.notation {
                 Notation::Rust => write!(self.out, "{}", character.escape_default()),
                 Notation::Json => write!(self.out, "\\u{:04x}", u32::from(character)),

@@ -6,6 +6,7 @@
 //! log level. Control characters are removed from values, as in ZooKeeper 3.9.6, so that no client
 //! can forge a field or a line.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io;
 use std::net::IpAddr;
@@ -16,6 +17,7 @@ use log::Level;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_java_text::Zone;
+use oxkeeper_kernel::files::ATOMIC_PIPE_BYTES;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::execution::audit::AuditLine;
 
@@ -56,31 +58,42 @@ impl AuditLog {
         Ok(Some(Self { file, zone: Zone::local(), server_user: user }))
     }
 
-    /// Records a client's change.
-    pub fn log_change(&self, line: &AuditLine) {
-        let mut text = format!("session={}", line.session);
-        let mut add = |key: &str, value: &str| {
-            let _ = write!(text, "\t{key}={}", sanitize(value));
-        };
+    /// Records clients' changes, with as few system calls as possible.
+    pub fn log_changes(&self, changes: &[AuditLine]) {
+        let mut text = String::new();
+        let mut lines = Vec::new();
+        let mut address = None;
+        for change in changes {
+            if address.as_ref().is_none_or(|(peer, _)| *peer != change.peer) {
+                address = Some((change.peer, Identity::ip(change.peer).id));
+            }
+            let (level, result) = outcome(change.success);
 
-        if let Some(users) = &line.users {
-            add("user", users);
-        }
-        add("ip", &Identity::ip(line.peer).id);
-        add("operation", line.operation);
-        for (key, value) in [
-            ("znode", line.path.as_deref()),
-            ("znode_type", line.mode),
-            ("acl", line.acl.as_deref()),
-        ] {
-            if let Some(value) = value {
-                add(key, value);
+            text.clear();
+            let _ = write!(text, "session={}", change.session);
+            for (key, value) in [
+                ("user", change.users.as_deref()),
+                ("ip", address.as_ref().map(|(_, text)| &**text)),
+                ("operation", Some(change.operation)),
+                ("znode", change.path.as_deref()),
+                ("znode_type", change.mode),
+                ("acl", change.acl.as_deref()),
+                ("result", Some(result)),
+            ] {
+                if let Some(value) = value {
+                    text.extend(["\t", key, "=", &sanitize(value)]);
+                }
+            }
+
+            // Another writer of the same pipe could interrupt a longer write within a line.
+            let earlier_bytes = lines.len();
+            self.format(&mut lines, level, &text);
+            if lines.len() > ATOMIC_PIPE_BYTES {
+                self.write_lines(&lines[..earlier_bytes]);
+                lines.drain(..earlier_bytes);
             }
         }
-
-        let (level, result) = outcome(line.success);
-        add("result", result);
-        self.write(level, &text);
+        self.write_lines(&lines);
     }
 
     /// Records an operator's request to the AdminServer, which has no session.
@@ -92,7 +105,8 @@ impl AuditLog {
         success: bool,
     ) {
         let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
-        let users = sanitize(&names.join(","));
+        let names = names.join(",");
+        let users = sanitize(&names);
         let address = Identity::ip(peer).id;
 
         let (level, result) = outcome(success);
@@ -133,13 +147,23 @@ impl AuditLog {
     }
 
     fn write(&self, level: Level, text: &str) {
+        let mut line = Vec::new();
+        self.format(&mut line, level, text);
+        self.write_lines(&line);
+    }
+
+    fn format(&self, out: &mut Vec<u8>, level: Level, text: &str) {
+        match self.file {
+            Some(_) => logging::write_audit_line(out, SystemTime::now(), &self.zone, level, text),
+            None => logging::format_audit(out, level, text),
+        }
+    }
+
+    fn write_lines(&self, lines: &[u8]) {
         match &self.file {
-            Some(file) => {
-                let mut line = Vec::with_capacity(text.len() + 64);
-                logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
-                unpoisoned(file.lock()).write(&line);
-            }
-            None => logging::log_audit(level, text),
+            _ if lines.is_empty() => {}
+            Some(file) => unpoisoned(file.lock()).write(lines),
+            None => logging::write_audit(lines),
         }
     }
 }
@@ -149,6 +173,9 @@ fn outcome(success: bool) -> (Level, &'static str) {
     if success { (Level::Info, "success") } else { (Level::Error, "failure") }
 }
 
-fn sanitize(value: &str) -> String {
-    value.replace(|character| character < ' ', "")
+fn sanitize(value: &str) -> Cow<'_, str> {
+    if value.bytes().all(|byte| byte >= b' ') {
+        return value.into();
+    }
+    value.replace(|character| character < ' ', "").into()
 }

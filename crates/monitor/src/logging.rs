@@ -149,23 +149,28 @@ pub fn set_level(level: Option<LevelFilter>) {
 
 /// Logs a line regardless of the configured log level. `module` is shown as the line's origin.
 pub fn log_unfiltered(level: Level, module: &str, text: &str) {
-    log_to_target(UNFILTERED_TARGET, level, module, text);
-}
-
-/// Like [`log_unfiltered`], but waits for a stalled console instead of dropping the line.
-pub(crate) fn log_audit(level: Level, text: &str) {
-    log_to_target(AUDIT_TARGET, level, "Slf4jAuditLogger", text);
-}
-
-fn log_to_target(target: &str, level: Level, module: &str, text: &str) {
     let mut record = Record::builder();
-    record.level(level).target(target).module_path(Some(module)).line(Some(0));
+    record.level(level).target(UNFILTERED_TARGET).module_path(Some(module)).line(Some(0));
     log::logger().log(&record.args(format_args!("{text}")).build());
 }
 
-/// The `log` targets whose records bypass the filter.
+/// Appends an audit line in the layout of the server's log.
+pub(crate) fn format_audit(out: &mut Vec<u8>, level: Level, text: &str) {
+    let Some(server_log) = LOG.get() else { return };
+    let mut record = Record::builder();
+    record.level(level).module_path(Some("Slf4jAuditLogger")).line(Some(0));
+    let _ = server_log.format(out, &record.args(format_args!("{text}")).build());
+}
+
+/// Writes the lines of [`format_audit`]. It waits for a stalled console instead of dropping them.
+pub(crate) fn write_audit(lines: &[u8]) {
+    if let Some(server_log) = LOG.get() {
+        server_log.write(lines, Console::write_always);
+    }
+}
+
+/// The `log` target whose records bypass the filter.
 const UNFILTERED_TARGET: &str = "unfiltered";
-const AUDIT_TARGET: &str = "audit";
 
 static USES_STDOUT: AtomicBool = AtomicBool::new(false);
 static LOG: OnceLock<ServerLog> = OnceLock::new();
@@ -191,9 +196,31 @@ thread_local! {
     static LINE_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
+impl ServerLog {
+    fn format(&self, out: &mut Vec<u8>, record: &Record<'_>) -> io::Result<()> {
+        let thread = std::thread::current();
+        let thread = thread.name().unwrap_or("unnamed");
+        if self.json {
+            write_json(out, SystemTime::now(), &self.my_id, thread, record)
+        } else {
+            write_line(out, SystemTime::now(), &self.zone, &self.my_id, thread, record)
+        }
+    }
+
+    fn write(&self, lines: &[u8], write_to_console: fn(Console, &[u8])) {
+        // The file comes first, because the console may block.
+        if let Some(file) = &self.file {
+            unpoisoned(file.lock()).write(lines);
+        }
+        if self.to_console {
+            write_to_console(console(), lines);
+        }
+    }
+}
+
 impl Log for ServerLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        if matches!(metadata.target(), UNFILTERED_TARGET | AUDIT_TARGET) {
+        if metadata.target() == UNFILTERED_TARGET {
             return true;
         }
 
@@ -214,25 +241,8 @@ impl Log for ServerLog {
             let Ok(mut line) = line.try_borrow_mut() else { return };
             line.clear();
 
-            let thread = std::thread::current();
-            let thread = thread.name().unwrap_or("unnamed");
-            let result = if self.json {
-                write_json(&mut *line, SystemTime::now(), &self.my_id, thread, record)
-            } else {
-                write_line(&mut *line, SystemTime::now(), &self.zone, &self.my_id, thread, record)
-            };
-            if result.is_err() {
-                return;
-            }
-
-            // The file comes first, because the console may block.
-            if let Some(file) = &self.file {
-                unpoisoned(file.lock()).write(&line);
-            }
-            if self.to_console && record.target() == AUDIT_TARGET {
-                console().write_always(&line);
-            } else if self.to_console {
-                console().write(&line);
+            if self.format(&mut line, record).is_ok() {
+                self.write(&line, Console::write);
             }
         });
     }
@@ -269,9 +279,18 @@ impl RollingFile {
         Ok(Self { path: path.to_owned(), max_bytes, max_backups, mode, file: Some(file), bytes })
     }
 
-    /// Appends a line. The file is rotated first if the line would make it exceed its maximum size,
-    /// unless it is empty. A line that cannot be written is lost.
-    pub fn write(&mut self, line: &[u8]) {
+    /// Appends whole lines. The file is rotated before a line that would make it exceed its maximum
+    /// size, unless it is empty. Lines that cannot be written are lost.
+    pub fn write(&mut self, lines: &[u8]) {
+        if self.bytes + lines.len() as u64 <= self.max_bytes {
+            return self.write_undivided(lines);
+        }
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            self.write_undivided(line);
+        }
+    }
+
+    fn write_undivided(&mut self, line: &[u8]) {
         if self.bytes > 0 && self.bytes + line.len() as u64 > self.max_bytes {
             self.roll();
         }
@@ -468,6 +487,15 @@ impl fmt::Display for Timestamp<'_> {
 /// escaped, including tabs.
 pub struct EscapedField<'a>(pub &'a str);
 
+impl EscapedField<'_> {
+    /// Writes the field, and bypasses the formatter if nothing needs to be escaped.
+    pub(crate) fn write_to(&self, out: &mut impl fmt::Write) -> fmt::Result {
+        // Unlike `all`, a fold is vectorised.
+        let is_plain = self.0.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+        if is_plain { out.write_str(self.0) } else { write!(out, "{self}") }
+    }
+}
+
 impl fmt::Display for EscapedField<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         Escaped::new(self.0, Notation::Rust).fmt(formatter)
@@ -598,6 +626,11 @@ mod tests {
         file.write(b"six\n");
         assert_eq!(read("").as_deref(), Some("six\n"));
         assert_eq!(read(".1").as_deref(), Some("four\nfive\n"));
+
+        // A write of several lines is divided where the file is full.
+        file.write(b"seven\neight\n");
+        assert_eq!(read("").as_deref(), Some("eight\n"));
+        assert_eq!(read(".1").as_deref(), Some("six\nseven\n"));
     }
 
     #[test]

@@ -66,6 +66,21 @@ impl SessionId {
         if self.0 & KIND_MASK == SECRET_KIND { Some((self.0 >> RANGE_SHIFT) as u8) } else { None }
     }
 
+    /// Writes the id as `{:#x}` does, but several times faster. A listing may have a million.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write_to(self, out: &mut impl fmt::Write) -> fmt::Result {
+        let id = self.0.cast_unsigned();
+        let digit_count = id.max(1).ilog2() as usize / 4 + 1;
+
+        let mut text = *b"0x0000000000000000";
+        for (place, digit) in text[2..2 + digit_count].iter_mut().rev().enumerate() {
+            *digit = b"0123456789abcdef"[(id >> (4 * place)) as usize % 16];
+        }
+        out.write_str(std::str::from_utf8(&text[..2 + digit_count]).unwrap_or_default())
+    }
+
     /// Computes the password that a client needs to resume the session: 16 bytes of Java's `Random`
     /// with the id as seed. Without a secret, all servers of an ensemble compute the same.
     pub fn password(self) -> [u8; 16] {
@@ -87,7 +102,7 @@ impl SessionId {
 /// Formats as ZooKeeper does: `0x` and hexadecimal without padding.
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:#x}", self.0)
+        self.write_to(f)
     }
 }
 
@@ -153,6 +168,13 @@ mod tests {
 
         assert!(ids.windows(2).all(|pair| pair[0].next() == pair[1]));
         assert!(ids.iter().all(|id| id.server_id() == 200 && id.range() == Some(255)));
+    }
+
+    #[test]
+    fn ids_are_displayed_in_hexadecimal() {
+        for id in [0, 1, 15, 16, 0x0100_0012_6cb8_0000, i64::MAX, i64::MIN, -1] {
+            assert_eq!(SessionId(id).to_string(), format!("{id:#x}"));
+        }
     }
 
     #[test]

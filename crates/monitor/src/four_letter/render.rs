@@ -294,11 +294,16 @@ fn bucket_head(members: usize, expires_ms: i64, zone: &Zone, out: &mut impl Writ
 
 fn watches(listing: Option<&dyn Listing>, by_path: bool, out: &mut impl Write) -> fmt::Result {
     if let Some(listing) = listing {
-        listing.walk(&mut |entry| match (entry, by_path) {
-            (Entry::Path(path), true) => writeln!(out, "{}", EscapedField(path)),
-            (Entry::Session(session), true) => writeln!(out, "\t{session}"),
-            (Entry::Session(session), false) => writeln!(out, "{session}"),
-            (Entry::Path(path), false) => writeln!(out, "\t{}", EscapedField(path)),
+        listing.walk(&mut |entry| {
+            let is_key = matches!(entry, Entry::Path(_)) == by_path;
+            if !is_key {
+                out.write_char('\t')?;
+            }
+            match entry {
+                Entry::Path(path) => EscapedField(path).write_to(out)?,
+                Entry::Session(session) => session.write_to(out)?,
+            }
+            out.write_char('\n')
         })?;
     }
     writeln!(out)
@@ -356,6 +361,7 @@ impl<F: FnMut(&[u8]) -> fmt::Result> ChunkWriter<F> {
 }
 
 impl<F: FnMut(&[u8]) -> fmt::Result> Write for ChunkWriter<F> {
+    #[inline]
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.buffer.push_str(text);
         if self.buffer.len() < Self::CHUNK_BYTES {

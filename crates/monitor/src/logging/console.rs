@@ -47,7 +47,7 @@ impl Console {
         }
     }
 
-    /// Writes a line, however long that takes. Other threads do not wait for it.
+    /// Writes whole lines, however long that takes. Other threads do not wait for it.
     pub(super) fn write_always(self, line: &[u8]) {
         match self.stream() {
             Some(stream) => stream.write_always(line),

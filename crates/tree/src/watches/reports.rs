@@ -158,7 +158,7 @@ impl Watches {
         budget: &mut usize,
         mut visit: impl FnMut(&str, &[u32]),
     ) -> Option<u32> {
-        let mut watchers = Vec::new();
+        let mut watchers = Vec::with_capacity(64);
         for id in from..self.paths.len() {
             if *budget == 0 {
                 return Some(id);

@@ -69,9 +69,8 @@ impl Reactor {
     #[inline(always)]
     pub(super) fn write_audit_lines(&self, front: &mut Front) {
         if let (Some(audit), Some(auditor)) = (&self.services.audit, front.audit()) {
-            for line in auditor.lines.drain(..) {
-                audit.log_change(&line);
-            }
+            audit.log_changes(&auditor.lines);
+            auditor.lines.clear();
         }
     }
 

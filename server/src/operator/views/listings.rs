@@ -19,8 +19,11 @@ use std::fmt;
 use std::hash::BuildHasher as _;
 use std::ops::Range;
 
-/// The approximate number of watches in a batch. Paths are sorted within each batch.
+/// The approximate number of watches in a batch.
 const BATCH_WATCHES: usize = 50_000;
+/// The longest batch that is sorted by path, for a person who reads it. A longer one is sorted by
+/// hash, which is several times faster.
+const MAX_ALPHABETICAL_PATHS: usize = 256;
 
 /// The list of `wchc`.
 pub(super) struct WatchesBySession<'a>(pub &'a [ReactorHandle]);
@@ -58,15 +61,13 @@ fn list_paths_of(
         pause_if_spent(budget);
         let watches = reactor.shared.watches();
         if is_current(&watches, info) {
-            let add = |path: &str| batch.add(path, [info.session]);
+            let add = |path: &str| batch.add(path, []);
             cursor = watches.visit_paths_of(info.slot, from, budget, add);
         }
         drop(watches);
 
-        if cursor.is_none() || batch.pairs.len() >= BATCH_WATCHES {
-            for (path, _) in std::mem::take(&mut batch).sorted() {
-                each(Entry::Path(path))?;
-            }
+        if cursor.is_none() || batch.paths.len() >= BATCH_WATCHES {
+            std::mem::take(&mut batch).visit(|path, _| each(Entry::Path(path)))?;
         }
     }
     Ok(())
@@ -90,13 +91,12 @@ impl Listing for WatchesByPath<'_> {
                 table.fill(number, &mut batch);
             }
 
-            let mut last_path = None;
-            for (path, session) in batch.sorted() {
-                if last_path.replace(path) != Some(path) {
+            batch.visit(|path, sessions| {
+                if !sessions.is_empty() {
                     each(Entry::Path(path))?;
                 }
-                each(Entry::Session(session))?;
-            }
+                sessions.iter().try_for_each(|session| each(Entry::Session(*session)))
+            })?;
         }
         Ok(())
     }
@@ -224,26 +224,56 @@ impl Listing for Ephemerals<'_> {
     }
 }
 
-/// Pairs of a path and a session. Each path is stored as a byte range of `text`.
+/// Paths with their sessions. A path may have been added several times.
 #[derive(Default)]
 struct Batch {
     text: String,
-    pairs: Vec<(Range<usize>, SessionId)>,
+    sessions: Vec<SessionId>,
+    paths: Vec<BatchPath>,
+}
+
+/// A path with its parts of [`Batch::text`] and [`Batch::sessions`].
+struct BatchPath {
+    hash: u64,
+    text: Range<usize>,
+    sessions: Range<usize>,
 }
 
 impl Batch {
     fn add(&mut self, path: &str, sessions: impl IntoIterator<Item = SessionId>) {
-        let range = self.text.len()..self.text.len() + path.len();
+        let text_start = self.text.len();
+        let sessions_start = self.sessions.len();
         self.text.push_str(path);
-        self.pairs.extend(sessions.into_iter().map(|session| (range.clone(), session)));
+        self.sessions.extend(sessions);
+
+        self.paths.push(BatchPath {
+            hash: SeededState::default().hash_one(path),
+            text: text_start..self.text.len(),
+            sessions: sessions_start..self.sessions.len(),
+        });
     }
 
-    fn sorted(&mut self) -> impl Iterator<Item = (&str, SessionId)> {
-        let text = self.text.as_str();
-        let key = move |pair: &(Range<usize>, SessionId)| (&text[pair.0.clone()], pair.1);
-        self.pairs.sort_unstable_by_key(key);
-        self.pairs.dedup_by_key(|pair| key(pair));
-        self.pairs.iter().map(key)
+    /// Passes each distinct path to `each`, with its distinct sessions in ascending order.
+    fn visit(mut self, mut each: impl FnMut(&str, &[SessionId]) -> fmt::Result) -> fmt::Result {
+        let text = |path: &BatchPath| &self.text[path.text.clone()];
+        if self.paths.len() <= MAX_ALPHABETICAL_PATHS {
+            self.paths.sort_unstable_by_key(text);
+        } else {
+            self.paths
+                .sort_unstable_by(|a, b| a.hash.cmp(&b.hash).then_with(|| text(a).cmp(text(b))));
+        }
+
+        let mut sessions = Vec::new();
+        for equal in self.paths.chunk_by(|a, b| a.hash == b.hash && text(a) == text(b)) {
+            sessions.clear();
+            for path in equal {
+                sessions.extend_from_slice(&self.sessions[path.sessions.clone()]);
+            }
+            sessions.sort_unstable();
+            sessions.dedup();
+            each(text(&equal[0]), &sessions)?;
+        }
+        Ok(())
     }
 }
 
@@ -258,5 +288,36 @@ fn pause_if_spent(budget: &mut usize) {
     if *budget == 0 {
         slices::pause();
         *budget = ITEMS_PER_SLICE;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn a_batch_lists_each_path_once_with_all_its_sessions() {
+        for count in [3, 1000] {
+            let paths = || (0..count).rev().map(|number| format!("/{number}"));
+            let mut batch = Batch::default();
+            for sessions in [[2, 1], [3, 2]] {
+                for path in paths() {
+                    batch.add(&path, sessions.map(SessionId));
+                }
+            }
+
+            let mut listed = Vec::new();
+            let visited = batch.visit(|path, sessions| {
+                listed.push((path.to_owned(), sessions.to_vec()));
+                Ok(())
+            });
+
+            let sessions = [1, 2, 3].map(SessionId).to_vec();
+            let expected: BTreeMap<_, _> = paths().map(|path| (path, sessions.clone())).collect();
+            assert!(visited.is_ok() && (count > 3 || listed.is_sorted()));
+            listed.sort();
+            assert_eq!(listed, Vec::from_iter(expected));
+        }
     }
 }
