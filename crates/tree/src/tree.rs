@@ -8,6 +8,7 @@
 //! reaches parents first, as a snapshot requires. Transactions are applied in `txn`.
 
 pub(crate) mod charset;
+mod group_lookup;
 pub(crate) mod mismatches;
 pub(crate) mod node;
 pub(crate) mod outliers;
@@ -430,11 +431,14 @@ impl Tree {
         if path.len() <= 1 {
             return (path.is_empty() || path == "/").then_some(ROOT);
         }
-        let mut slot = ROOT;
-        for name in path.as_bytes().strip_prefix(b"/")?.split(|byte| *byte == b'/') {
-            slot = self.find_child(slot, name)?;
-        }
-        Some(slot)
+        self.find_below(ROOT, path)
+    }
+
+    /// Returns the slot of a descendant. `path` is empty, or has a slash before each name.
+    pub(crate) fn find_below(&self, ancestor: u32, path: &str) -> Option<u32> {
+        let mut names = path.as_bytes().split(|byte| *byte == b'/');
+        names.next().filter(|before_slash| before_slash.is_empty())?;
+        names.try_fold(ancestor, |slot, name| self.find_child(slot, name))
     }
 
     pub(crate) fn find_child(&self, parent: u32, name: &[u8]) -> Option<u32> {

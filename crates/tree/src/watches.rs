@@ -23,6 +23,7 @@ use crate::memory::slab::Slab;
 use crate::tables::id_set::IdSet;
 use crate::tables::id_table::IdTable;
 use crate::tree::Tree;
+use crate::tree::parent_cache::ParentCache;
 use crate::txn::change::Change;
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::SetWatches2;
@@ -714,9 +715,15 @@ impl Watches {
         watcher: u32,
         relative_zxid: Zxid,
     ) -> Vec<MissedEvent<'r>> {
+        let look_up = |paths| {
+            let paths: Vec<&str> = list(paths).collect();
+            let nodes = tree.get_each(&paths, &mut ParentCache::default());
+            paths.into_iter().zip(nodes)
+        };
+
         let mut missed = Vec::new();
-        for path in list(&request.data_watches) {
-            match tree.get(path) {
+        for (path, node) in look_up(&request.data_watches) {
+            match node {
                 None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
                 Some(node) if node.persisted().mzxid > relative_zxid.0 => {
                     missed.push(MissedEvent { kind: EventType::NodeDataChanged, path })
@@ -727,8 +734,8 @@ impl Watches {
             }
         }
 
-        for path in list(&request.exist_watches) {
-            match tree.get(path) {
+        for (path, node) in look_up(&request.exist_watches) {
+            match node {
                 Some(_) => missed.push(MissedEvent { kind: EventType::NodeCreated, path }),
                 None => {
                     self.add(path, watcher, Mode::Standard, Table::Data);
@@ -736,8 +743,8 @@ impl Watches {
             }
         }
 
-        for path in list(&request.child_watches) {
-            match tree.get(path) {
+        for (path, node) in look_up(&request.child_watches) {
+            match node {
                 None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
                 Some(node) if node.persisted().pzxid > relative_zxid.0 => {
                     missed.push(MissedEvent { kind: EventType::NodeChildrenChanged, path });

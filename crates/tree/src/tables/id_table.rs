@@ -243,6 +243,13 @@ impl IdTable {
         self.directory[leading_bits(hash, self.depth)] as usize
     }
 
+    /// Starts to load the home bucket of a hash into the CPU's cache.
+    #[inline]
+    pub(crate) fn touch(&self, hash: u64) {
+        let segment = &self.segments[self.segment_number(hash)];
+        std::hint::black_box(segment.buckets[home(hash)].overflow_count);
+    }
+
     /// Finds the id with this hash that `is_match` accepts.
     #[inline(always)]
     pub(crate) fn find(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {

@@ -48,7 +48,7 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
 
 /// Returns the length of the common prefix. It compares eight bytes at a time, and then single
 /// bytes.
-fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let at = 8 * words.take_while(|(a, b)| a == b).count();
     at + a[at..].iter().zip(&b[at..]).take_while(|(a, b)| a == b).count()
@@ -263,8 +263,17 @@ mod tests {
             "\0",
             "/\0",
         ];
+        let get_each = |paths: &[&str]| -> Vec<_> {
+            let nodes = tree.get_each(paths, &mut ParentCache::default());
+            nodes.iter().map(|node| node.map(|node| node.id().0)).collect()
+        };
+        assert_eq!(get_each(&paths), paths.map(|path| tree.find(path)));
+
         for before in paths {
             for path in paths {
+                let pair = [before, path];
+                assert_eq!(get_each(&pair), pair.map(|path| tree.find(path)), "{pair:?}");
+
                 let mut parent_cache = ParentCache::default();
                 let _ = tree.get_cached(before, &mut parent_cache);
                 assert_eq!(

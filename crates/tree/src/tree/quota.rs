@@ -4,9 +4,12 @@
 //! it the usage, which each server updates by itself. `replica` checks writes against the limits.
 
 use crate::tree::Tree;
+use crate::tree::node::Node;
 use crate::znode::contents::NewContent;
+use crate::znode::digest::NodeDigest;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 /// Parent of the nodes with quotas.
 pub(crate) const QUOTAS: &str = "/zookeeper/quota";
@@ -28,7 +31,12 @@ pub struct StatsTrackError;
 /// The content of a quota's node: limits or usage. Missing numbers read as -1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatsTrack {
-    values: BTreeMap<String, i64>,
+    count: Option<i64>,
+    bytes: Option<i64>,
+    count_hard_limit: Option<i64>,
+    byte_hard_limit: Option<i64>,
+    /// Unknown keys, which are only written back.
+    others: BTreeMap<String, i64>,
 }
 
 impl StatsTrack {
@@ -39,28 +47,42 @@ impl StatsTrack {
     /// # Errors
     /// A part has no value, or one that is not a 64-bit number.
     pub fn parse(text: &str) -> Result<Self, StatsTrackError> {
-        let mut values = BTreeMap::new();
-        if text.is_empty() {
-            return Ok(Self { values });
+        let mut track = Self::default();
+
+        // Java's `split` keeps an empty part at the beginning, which has no value. It keeps none at
+        // the end.
+        let is_separator = |byte: &u8| matches!(byte, b',' | b';');
+        let bytes = text.as_bytes();
+        if bytes.first().is_some_and(is_separator) && !bytes.iter().all(is_separator) {
+            return Err(StatsTrackError);
         }
 
-        // Java's `split` keeps an empty part at the beginning, but none at the end.
-        let rest = text.trim_end_matches([',', ';']);
-        let has_empty_first = !rest.is_empty() && rest.starts_with([',', ';']);
-        let parts = rest.split([',', ';']).filter(|part| !part.is_empty());
-        let parts = has_empty_first.then_some("").into_iter().chain(parts);
-
-        for part in parts {
+        for mut part in bytes.split(is_separator).filter(|part| !part.is_empty()) {
             // Java's `split` drops empty parts at the end here too, so "a=" has no value at all.
-            let part = part.trim_end_matches('=');
-            let mut pieces = part.split('=');
+            while let [rest @ .., b'='] = part {
+                part = rest;
+            }
+            let mut pieces = part.split(|byte| *byte == b'=');
             let key = pieces.next().unwrap_or_default();
             let value = pieces.next().ok_or(StatsTrackError)?;
             let value =
                 if value.is_empty() { -1 } else { java_long(value).ok_or(StatsTrackError)? };
-            values.insert(key.to_string(), value);
+            track.set(key, value);
         }
-        Ok(Self { values })
+        Ok(track)
+    }
+
+    fn set(&mut self, key: &[u8], value: i64) {
+        let fields = [
+            (COUNT, &mut self.count),
+            (BYTES, &mut self.bytes),
+            (COUNT_HARD_LIMIT, &mut self.count_hard_limit),
+            (BYTE_HARD_LIMIT, &mut self.byte_hard_limit),
+        ];
+        match fields.into_iter().find(|(name, _)| name.as_bytes() == key) {
+            Some((_, field)) => *field = Some(value),
+            None => drop(self.others.insert(String::from_utf8_lossy(key).into_owned(), value)),
+        }
     }
 
     /// Parses the data of a node.
@@ -71,53 +93,50 @@ impl StatsTrack {
         Self::parse(&oxkeeper_proto::java_string::decode(data.ok_or(StatsTrackError)?))
     }
 
-    fn value(&self, key: &str) -> i64 {
-        self.values.get(key).copied().unwrap_or(-1)
-    }
-
     /// Returns the number of nodes: the usage, or the soft limit.
     pub fn count(&self) -> i64 {
-        self.value(COUNT)
+        self.count.unwrap_or(-1)
     }
 
     /// Sets [`StatsTrack::count`].
     pub fn set_count(&mut self, count: i64) {
-        self.values.insert(COUNT.to_string(), count);
+        self.count = Some(count);
     }
 
     /// Returns the bytes of data: the usage, or the soft limit.
     pub fn bytes(&self) -> i64 {
-        self.value(BYTES)
+        self.bytes.unwrap_or(-1)
     }
 
     /// Sets [`StatsTrack::bytes`].
     pub fn set_bytes(&mut self, bytes: i64) {
-        self.values.insert(BYTES.to_string(), bytes);
+        self.bytes = Some(bytes);
     }
 
     /// Returns the hard limit for the number of nodes.
     pub fn count_hard_limit(&self) -> i64 {
-        self.value(COUNT_HARD_LIMIT)
+        self.count_hard_limit.unwrap_or(-1)
     }
 
     /// Returns the hard limit for bytes of data.
     pub fn byte_hard_limit(&self) -> i64 {
-        self.value(BYTE_HARD_LIMIT)
+        self.byte_hard_limit.unwrap_or(-1)
     }
 }
 
 /// Parses a number as Java's `Long.parseLong` does.
-fn java_long(text: &str) -> Option<i64> {
-    text.parse().ok()
+fn java_long(text: &[u8]) -> Option<i64> {
+    std::str::from_utf8(text).ok()?.parse().ok()
 }
 
 impl fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
 
-        let mut others =
-            self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
-        if others.peek().is_some() {
+        let mut others = self.others.clone();
+        others.extend(self.count_hard_limit.map(|limit| (COUNT_HARD_LIMIT.to_owned(), limit)));
+        others.extend(self.byte_hard_limit.map(|limit| (BYTE_HARD_LIMIT.to_owned(), limit)));
+        if !others.is_empty() {
             // Older releases know only the first two keys, and split each field at "=". This "="
             // ends the value of `bytes` for them, so they ignore the further keys.
             f.write_str("=")?;
@@ -147,25 +166,31 @@ pub(crate) struct QuotaRoots {
 }
 
 /// Removes the components that are empty or only whitespace, as ZooKeeper's `PathTrie` does.
-fn canonical(path: &str) -> String {
+fn canonical(path: &str) -> Cow<'_, str> {
+    let bytes = path.as_bytes();
+    let starts_odd_name = |pair: &[u8]| pair[0] == b'/' && (pair[1] <= b' ' || pair[1] == b'/');
+    if path.starts_with('/') && !path.ends_with('/') && !bytes.windows(2).any(starts_odd_name) {
+        return path.into();
+    }
+
     let mut canonical = String::with_capacity(path.len());
     for name in path.split('/').filter(|name| !name.trim_matches(|c| c <= ' ').is_empty()) {
         canonical.push('/');
         canonical.push_str(name);
     }
-    canonical
+    canonical.into()
 }
 
 impl QuotaRoots {
     fn insert(&mut self, path: &str) {
         let path = canonical(path);
         if !path.is_empty() {
-            self.roots.insert(path);
+            self.roots.insert(path.into_owned());
         }
     }
 
     fn remove(&mut self, path: &str) {
-        self.roots.remove(&canonical(path));
+        self.roots.remove(&*canonical(path));
     }
 
     #[inline]
@@ -191,14 +216,6 @@ impl QuotaRoots {
     }
 }
 
-fn limits_path(root: &str) -> String {
-    format!("{QUOTAS}{root}/{LIMITS}")
-}
-
-fn stats_path(root: &str) -> String {
-    format!("{QUOTAS}{root}/{STATS}")
-}
-
 impl Tree {
     /// Returns the root of the quota that applies to a path.
     pub fn quota_root(&self, path: &str) -> Option<&str> {
@@ -209,12 +226,23 @@ impl Tree {
     /// missing or unreadable.
     pub fn quota(&self, path: &str) -> Option<QuotaStatus> {
         let root = self.quotas.nearest_root(path)?;
-        let read = |path: String| StatsTrack::from_data(self.get(&path)?.data()).ok();
-        Some(QuotaStatus {
-            root: root.to_string(),
-            limit: read(limits_path(root))?,
-            usage: read(stats_path(root))?,
-        })
+        let [limit, usage] = self.quota_nodes(root);
+        let read = |node: Option<Node<'_>>| StatsTrack::from_data(node?.data()).ok();
+        Some(QuotaStatus { root: root.to_string(), limit: read(limit)?, usage: read(usage)? })
+    }
+
+    /// Returns the nodes with the limits and the usage of the quota on `root`.
+    pub fn quota_nodes(&self, root: &str) -> [Option<Node<'_>>; 2] {
+        let parent = self.find_quota_parent(root);
+        [LIMITS, STATS].map(|name| Some(self.node(self.find_child(parent?, name.as_bytes())?)))
+    }
+
+    fn find_quota_parent(&self, root: &str) -> Option<u32> {
+        self.find_below(self.find(QUOTAS)?, root)
+    }
+
+    fn find_quota_stats(&self, root: &str) -> Option<u32> {
+        self.find_child(self.find_quota_parent(root)?, STATS.as_bytes())
     }
 
     /// Returns all quotas, for metrics.
@@ -253,15 +281,14 @@ impl Tree {
     /// path.
     pub(crate) fn quota_changed(&mut self, path: &str, bytes: i64, count: i64) {
         let Some(root) = self.quotas.nearest_root(path) else { return };
-        let path = stats_path(root);
-        let Some(slot) = self.find(&path) else { return };
+        let Some(slot) = self.find_quota_stats(root) else { return };
 
         // A client may have overwritten `zookeeper_stats` with text that cannot be parsed. That
         // text is left unchanged.
         let Ok(mut usage) = StatsTrack::from_data(self.node(slot).data()) else { return };
         usage.set_count(usage.count().wrapping_add(count));
         usage.set_bytes(usage.bytes().wrapping_add(bytes));
-        self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
+        self.write_quota_stats(slot, &usage);
     }
 
     /// Computes the usage of a subtree, and stores it in the quota's `zookeeper_stats` node.
@@ -273,15 +300,18 @@ impl Tree {
         usage.set_count(count);
         usage.set_bytes(bytes);
 
-        let path = stats_path(root);
-        if let Some(slot) = self.find(&path) {
-            self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
+        if let Some(slot) = self.find_quota_stats(root) {
+            self.write_quota_stats(slot, &usage);
         }
     }
 
     /// Replaces the data of a `zookeeper_stats` node. Each server does this by itself, without a
     /// transaction, so the node's version and `mzxid` stay the same and no watch fires.
-    fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
+    fn write_quota_stats(&mut self, slot: u32, usage: &StatsTrack) {
+        let mut text = String::with_capacity(64);
+        let _ = write!(text, "{usage}");
+        let data = text.as_bytes();
+
         self.preserve(slot);
         let old = self.slots.content(self.slots.get(slot));
         let new =
@@ -289,9 +319,8 @@ impl Tree {
         let difference = data.len() as i64 - old.data_length() as i64;
         self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
 
-        let digest = self.digest_of(path, Some(data), &self.persisted(slot));
-        let before = self.slots.set_content(slot, &new, digest);
-        self.update_digest(before, digest);
+        // The digest does not cover the nodes below `/zookeeper`.
+        self.slots.set_content(slot, &new, NodeDigest::default());
     }
 
     /// Finds all quotas after loading, and computes their usage.

@@ -3,10 +3,9 @@
 use super::PrepareContext;
 use crate::execution::overlay::OverQuota;
 use oxkeeper_proto::{ErrorCode, path};
-use oxkeeper_tree::StatsTrack;
+use oxkeeper_tree::{Node, StatsTrack};
 
-/// Names of the two nodes of a quota: its limits, and the current usage of the subtree.
-const QUOTA_LIMITS: &str = "zookeeper_limits";
+/// The name of the node with the current usage of a subtree.
 const QUOTA_USAGE: &str = "zookeeper_stats";
 /// Limits of a quota for the whole tree. A Java server that loads one crashes on every startup.
 pub(super) const QUOTA_LIMITS_OF_THE_ROOT: &str = "/zookeeper/quota/zookeeper_limits";
@@ -37,15 +36,12 @@ impl PrepareContext<'_> {
     ) -> Result<(), ErrorCode> {
         let Some(root) = self.tree.quota_root(name) else { return Ok(()) };
 
-        let read_stats = |kind: &str| {
-            let node = self.tree.get(&format!("{}{root}/{kind}", path::QUOTA));
-            node.map(|node| {
-                StatsTrack::from_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
-            })
-            .transpose()
+        let read_stats = |node: Node<'_>| {
+            StatsTrack::from_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
         };
 
-        let Some(limit) = read_stats(QUOTA_LIMITS)? else { return Ok(()) };
+        let [Some(limit), usage] = self.tree.quota_nodes(root) else { return Ok(()) };
+        let limit = read_stats(limit)?;
         // A limit is checked only if the write changes the quantity that it limits.
         let count_limit = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
         let byte_limit = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
@@ -53,7 +49,7 @@ impl PrepareContext<'_> {
             return Ok(());
         }
 
-        let Some(usage) = read_stats(QUOTA_USAGE)? else { return Ok(()) };
+        let Some(usage) = usage.map(read_stats).transpose()? else { return Ok(()) };
         // Each entry has: whether it is the byte quota, the limit, and the usage after this write.
         let checks = [
             (false, count_limit, usage.count().wrapping_add(count)),

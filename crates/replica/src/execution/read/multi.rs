@@ -43,7 +43,10 @@ impl ReadContext<'_> {
         let mut shared_bytes = 0;
         let mut remaining_bytes = self.multi_read_limits.max_response_bytes;
 
-        for read in reads {
+        let paths: Vec<&str> = reads.iter().map(|it| describe(it).1.unwrap_or_default()).collect();
+        let nodes = self.tree.get_each(&paths, &mut self.parent_cache.borrow_mut());
+
+        for (read, node) in reads.iter().zip(nodes) {
             let start = out.len();
             // The built-in size limit applies only if `multiRead.maxResponseBytes` is not set.
             if remaining_bytes.is_none() && start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
@@ -52,12 +55,9 @@ impl ReadContext<'_> {
                 continue;
             }
 
-            let (op, path) = match read {
-                ReadRequest::GetData(request) => (OpCode::GET_DATA, &request.path),
-                ReadRequest::GetChildren(request) => (OpCode::GET_CHILDREN, &request.path),
-            };
-            let path = path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-            let node = self.node(Some(path)).and_then(|node| {
+            let (op, path) = describe(read);
+            let path = path.ok_or(ErrorCode::MARSHALLING_ERROR)?;
+            let node = node.ok_or_else(|| self.miss(path)).and_then(|node| {
                 let is_permitted =
                     permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
                 if is_permitted { Ok(node) } else { Err(self.deny(path)) }
@@ -88,6 +88,14 @@ impl ReadContext<'_> {
     fn reject_over_limit(&mut self) -> ErrorCode {
         self.exceeded_limit = Some(ExceededLimit::MultiReadOptions);
         ErrorCode::BAD_ARGUMENTS
+    }
+}
+
+/// Returns the operation and the path of a read.
+fn describe<'r>(read: &'r ReadRequest<'_>) -> (OpCode, Option<&'r str>) {
+    match read {
+        ReadRequest::GetData(request) => (OpCode::GET_DATA, request.path.as_deref()),
+        ReadRequest::GetChildren(request) => (OpCode::GET_CHILDREN, request.path.as_deref()),
     }
 }
 
