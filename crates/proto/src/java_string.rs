@@ -10,9 +10,14 @@ use std::borrow::Cow;
 /// Decodes bytes as Java's `new String(bytes, UTF_8)` does.
 #[inline]
 pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = bytes.as_ascii_str() {
-        return Cow::Borrowed(text.as_str());
+    match bytes.as_ascii_str() {
+        Ok(text) => Cow::Borrowed(text.as_str()),
+        Err(_) => decode_non_ascii(bytes),
     }
+}
+
+#[cold]
+fn decode_non_ascii(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
         Err(_) => Cow::Owned(decode_malformed(bytes)),

@@ -165,6 +165,7 @@ impl Txn<'_> {
         }
     }
 
+    #[inline(always)]
     fn read<'a>(kind: i32, r: &mut Reader<'a>) -> Result<Txn<'a>, TxnError> {
         Ok(match OpCode(kind).kind() {
             Some(OpKind::Write(kind)) => match kind {
@@ -213,7 +214,7 @@ impl<'a> LoggedTxn<'a> {
         // Without a limit, since logs must stay readable after `jute.maxbuffer` was reduced
         // (ZOOKEEPER-4306).
         let mut r = Reader::with_max_length(payload, i32::MAX);
-        let header = TxnHeader::read(&mut r)?;
+        let header = read_header(&mut r)?;
         let txn = Txn::read(header.kind, &mut r)?;
         let digest =
             if r.rest().len() >= DIGEST_LENGTH { Some(TxnDigest::read(&mut r)?) } else { None };

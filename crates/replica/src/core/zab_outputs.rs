@@ -51,7 +51,10 @@ impl Core {
                     self.disconnect_if_tree_replaced(&step);
                     self.outputs.push_back(Output::Disk(step));
                 }
-                Zab::Peer(step) => self.outputs.push_back(Output::Peer(step)),
+                Zab::Peer(step) => {
+                    self.outputs.push_back(Output::Peer(step));
+                    continue;
+                }
                 Zab::Config(step) => {
                     if matches!(step, ConfigStep::Activate(_)) {
                         self.set_config_node(now);

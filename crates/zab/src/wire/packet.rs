@@ -191,9 +191,14 @@ impl Packet {
 
     /// Appends its bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.int(self.kind.0);
-        out.long(self.zxid.0);
-        out.buffer(self.data.as_deref());
+        let mut head = [0; HEAD_LENGTH + 4];
+        head[..4].copy_from_slice(&self.kind.0.to_be_bytes());
+        head[4..HEAD_LENGTH].copy_from_slice(&self.zxid.0.to_be_bytes());
+        let length = self.data.as_ref().map_or(-1, |data| data.len() as i32);
+        head[HEAD_LENGTH..].copy_from_slice(&length.to_be_bytes());
+
+        out.extend_from_slice(&head);
+        out.extend_from_slice(self.data.as_deref().unwrap_or_default());
         match &self.auth {
             Some(auth) => out.extend_from_slice(auth.as_bytes()),
             None => out.extend_from_slice(&NULL),

@@ -129,7 +129,8 @@ impl Leading {
         // pending: SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
         let has_syncs = !self.syncs.is_empty();
         let may_accumulate = !has_syncs && self.reconfiguration.is_none();
-        let mut committable = self.next_committable(shared);
+        let logged_through = self.logged_by_quorum_through(shared);
+        let mut committable = self.next_committable(shared, logged_through);
         while let Some(first) = committable {
             // The answers to earlier syncs precede the COMMIT, so that a client does not read later
             // writes than it has asked for.
@@ -143,7 +144,7 @@ impl Leading {
                 return self.reconfigure(shared, next);
             }
 
-            committable = self.next_committable(shared);
+            committable = self.next_committable(shared, logged_through);
             let is_covered_by_next = may_accumulate
                 && committable.is_some()
                 && !first.counter().is_multiple_of(MAX_CUMULATIVE_TXNS);
@@ -154,19 +155,28 @@ impl Leading {
         }
     }
 
-    fn next_committable(&self, shared: &Shared) -> Option<Zxid> {
-        shared.history.first_outstanding().filter(|first| self.is_logged_by_quorum(shared, *first))
+    /// Returns the latest end of a server's log that a quorum has logged. That covers all earlier
+    /// proposals, so a batch needs no count for each of them.
+    fn logged_by_quorum_through(&self, shared: &Shared) -> Zxid {
+        let ends = self.learners.iter().map(|it| it.durable).chain([own_logged(shared)]);
+        let first = shared.history.first_outstanding().unwrap_or(Zxid(i64::MAX));
+        let logged = ends.filter(|end| *end >= first && self.is_logged_by_quorum(shared, *end));
+        logged.max().unwrap_or(Zxid::ZERO)
+    }
+
+    fn next_committable(&self, shared: &Shared, logged_through: Zxid) -> Option<Zxid> {
+        // The proposals before a pending reconfiguration need fewer servers than the logs' ends.
+        shared.history.first_outstanding().filter(|first| {
+            *first <= logged_through
+                || (self.reconfiguration.is_some() && self.is_logged_by_quorum(shared, *first))
+        })
     }
 
     /// Returns whether a quorum has logged a proposal. From a pending reconfiguration on, a quorum
     /// of the proposed configuration is needed, too. The oracle can replace only the quorum of the
     /// active configuration.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
-        // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
-        // power failure took the proposal from its log, less than a quorum would have it.
-        let history = &shared.history;
-        let own_logged =
-            if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
+        let own_logged = own_logged(shared);
         if self.is_standalone {
             return own_logged >= zxid;
         }
@@ -294,6 +304,12 @@ impl Leading {
             auth: packet.auth,
         }));
     }
+}
+
+/// `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a power
+/// failure took the proposal from its log, less than a quorum would have it.
+fn own_logged(shared: &Shared) -> Zxid {
+    if mutant!(OwnLogNotAwaited) { shared.history.last_logged() } else { shared.history.durable() }
 }
 
 /// Returns the transaction whose commit is the last output.
