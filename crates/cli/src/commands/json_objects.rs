@@ -1,12 +1,12 @@
 //! Reads the JSON objects of an export one after the other, in bounded memory.
 //!
 //! The file may be any file that a user has named by mistake, such as a preallocated log or an
-//! image without a single line break. So the end of each object is found here, byte by byte and
+//! image without a single line break. So the end of each object is found here,
 //! within limits, before `serde_json` gets to see it.
 
 use serde_json::Value;
 use std::collections::VecDeque;
-use std::io::{self, BufReader, Bytes, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
 pub(super) const MAX_OBJECT_BYTES: usize = 128 << 20;
@@ -44,7 +44,7 @@ pub(super) enum ObjectError {
 
 /// The objects of a file in UTF-8 or UTF-16.
 pub(super) struct Objects<'a> {
-    bytes: Bytes<BufReader<Box<dyn Read + 'a>>>,
+    source: BufReader<Box<dyn Read + 'a>>,
     line: usize,
 }
 
@@ -65,7 +65,7 @@ impl<'a> Objects<'a> {
             Some(unit) => Box::new(Utf16 { source, unit, decoded: VecDeque::new() }),
             None => Box::new(source),
         };
-        Ok(Self { bytes: BufReader::new(source).bytes(), line: 1 })
+        Ok(Self { source: BufReader::with_capacity(64 << 10, source), line: 1 })
     }
 
     /// Returns the next object with the line on which it begins, or `None` at the end. An object
@@ -82,7 +82,13 @@ impl<'a> Objects<'a> {
     }
 
     fn next_byte(&mut self) -> Result<Option<u8>, ReadError> {
-        let byte = self.bytes.next().transpose().map_err(ReadError::Io)?;
+        let byte = match *self.source.buffer() {
+            [byte, ..] => {
+                self.source.consume(1);
+                Some(byte)
+            }
+            [] => (&mut self.source).bytes().next().transpose().map_err(ReadError::Io)?,
+        };
         self.line += usize::from(byte == Some(b'\n'));
         Ok(byte)
     }
@@ -97,6 +103,9 @@ impl<'a> Objects<'a> {
         let mut is_escaped = false;
         let mut is_too_long = false;
         while depth > 0 && !is_too_long {
+            if is_in_string && !is_escaped {
+                self.read_plain_text(&mut text, max_bytes);
+            }
             let Some(byte) = self.next_byte()? else { break };
             text.push(byte);
             match byte {
@@ -131,6 +140,16 @@ impl<'a> Objects<'a> {
             }
         };
         Err(ReadError::Invalid(line, fault))
+    }
+
+    /// Appends the buffered part of a string, up to a byte that [`Self::read_object`] must see. It
+    /// leaves room for one more byte.
+    fn read_plain_text(&mut self, text: &mut Vec<u8>, max_bytes: usize) {
+        let buffered = self.source.buffer();
+        let plain_bytes = memchr::memchr3(b'"', b'\\', b'\n', buffered).unwrap_or(buffered.len());
+        let count = plain_bytes.min(max_bytes.saturating_sub(text.len() + 1));
+        text.extend_from_slice(&buffered[..count]);
+        self.source.consume(count);
     }
 
     /// Skips other output of the client, which may have been redirected into the same file.

@@ -106,6 +106,9 @@ fn escaped(text: &str, is_terminal: bool) -> String {
         let escaped = Escaped::new(part, Notation::Json).except(&['\n', '\t']);
         escaped.controls_only(!is_terminal).to_string()
     };
+    if !text.contains('\r') {
+        return part(text);
+    }
     // A carriage return is escaped unless it is part of a CRLF line ending.
     text.split("\r\n").map(part).collect::<Vec<_>>().join("\r\n")
 }

@@ -7,6 +7,9 @@ use flate2::write::GzEncoder;
 use simd_adler32::Adler32;
 use std::io::{self, Write};
 
+/// Java uses level 6, which takes about twice as long for a slightly smaller file.
+const GZ_LEVEL: u32 = 3;
+
 /// Produces the bytes of a snapshot file. The body is written by [`io::Write`].
 pub struct SnapshotEncoder<W: Write> {
     compressor: Compressor<W>,
@@ -25,7 +28,7 @@ impl<W: Write> SnapshotEncoder<W> {
         let compressor = match compression {
             Compression::None => Compressor::None(out),
             Compression::Gz => {
-                Compressor::Gz(Box::new(GzEncoder::new(out, flate2::Compression::default())))
+                Compressor::Gz(Box::new(GzEncoder::new(out, flate2::Compression::new(GZ_LEVEL))))
             }
             Compression::Snappy => {
                 out.write_all(&SNAPPY_HEADER)?;
