@@ -1,7 +1,7 @@
 """Times the shell's recursive commands on a wide, a deep and a mixed tree, through a proxy that adds 5 ms to each round trip.
 zkCli waits for every znode, so it is timed on a small tree, without its start, and scaled.
 
-    python3 dev/bench/subtrees.py [--oxkeeper PROGRAM] [--znodes N] [--shape NAME] [--memory]
+    cargo xtask bench subtrees [--znodes N] [--shape NAME] [--memory]
 
 With --memory, it instead prints the peak memory of the reading commands on a mixed tree of N znodes, and on ten copies of it.
 """
@@ -20,6 +20,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable, Iterator
 
 from zkcli import ROOT, free_port, measure, wait_until_serving
 
@@ -28,16 +29,16 @@ ZKCLI_ZNODES = 500
 OPEN = [{"scheme": "world", "id": "anyone", "perms": "cdrwa"}]
 
 
-def wide():
+def wide() -> Iterator[str]:
     return (f"/job-{number:07}" for number in itertools.count())
 
 
-def deep():
+def deep() -> Iterator[str]:
     """Branches of 100 levels."""
     return (f"/branch-{number}" + "/d" * depth for number in itertools.count() for depth in range(100))
 
 
-def mixed():
+def mixed() -> Iterator[str]:
     """Services with four levels, and 1 to 100 instances each."""
     for number in itertools.count():
         service = f"/group-{number // 100}/service-{number}"
@@ -47,10 +48,11 @@ def mixed():
         yield from (f"{service}/prod/instances/host-{host}" for host in range((1, 2, 5, 10, 100)[number % 5]))
 
 
-SHAPES = {"wide": wide, "deep": deep, "mixed": mixed}
+Shape = Callable[[], Iterator[str]]
+SHAPES: dict[str, Shape] = {"wide": wide, "deep": deep, "mixed": mixed}
 
 
-def write_export(file, shape, count, changed=0):
+def write_export(file: str, shape: Shape, count: int, changed: int = 0) -> None:
     """Writes a tree whose first `changed` znodes have other data."""
     with open(file, "w") as out:
         print(json.dumps({"format": "oxkeeper-export", "version": 1}), file=out)
@@ -59,16 +61,16 @@ def write_export(file, shape, count, changed=0):
         print(json.dumps({"end": count, "complete": True}), file=out)
 
 
-def create_tree(port, root, shape, count):
+def create_tree(port: int, root: str, shape: Shape, count: int) -> None:
     """Creates the tree of `write_export` with multis, which takes less time than `import`."""
 
-    def text(value):
+    def text(value: str) -> bytes:
         return struct.pack(">i", len(value)) + value.encode()
 
     with socket.create_connection(("127.0.0.1", port)) as connection:
         replies = connection.makefile("rb")
 
-        def call(request):
+        def call(request: bytes) -> bytes:
             connection.sendall(struct.pack(">i", len(request)) + request)
             return replies.read(*struct.unpack(">i", replies.read(4)))
 
@@ -82,10 +84,10 @@ def create_tree(port, root, shape, count):
                 raise SystemExit(f"cannot create {root}")
 
 
-def forward(source, target, delay_s):
-    chunks = queue.SimpleQueue()
+def forward(source: socket.socket, target: socket.socket, delay_s: float) -> None:
+    chunks: queue.SimpleQueue[tuple[float, bytes] | None] = queue.SimpleQueue()
 
-    def deliver():
+    def deliver() -> None:
         with contextlib.suppress(OSError):
             for due, chunk in iter(chunks.get, None):
                 time.sleep(max(0, due - time.monotonic()))
@@ -99,10 +101,10 @@ def forward(source, target, delay_s):
     chunks.put(None)
 
 
-def start_proxy(port):
+def start_proxy(port: int) -> int:
     listener = socket.create_server(("127.0.0.1", 0))
 
-    def accept():
+    def accept() -> None:
         while True:
             client, server = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
             for source, target, delay_s in ((client, server, DELAY_S), (server, client, 0)):
@@ -110,18 +112,18 @@ def start_proxy(port):
                 threading.Thread(target=forward, args=(source, target, delay_s), daemon=True).start()
 
     threading.Thread(target=accept, daemon=True).start()
-    return listener.getsockname()[1]
+    return int(listener.getsockname()[1])
 
 
-def time_shape(shape, count, direct, cli, java):
+def time_shape(shape: Shape, count: int, direct: list[str], cli: list[str], java: list[str]) -> dict[str, float]:
     """Returns the seconds of each command. The files are in the current directory."""
     write_export("tree", shape, count)
     write_export("changed", shape, count, changed=2)
     write_export("root", shape, 1)
     write_export("small", shape, ZKCLI_ZNODES)
-    seconds = {}
+    seconds: dict[str, float] = {}
 
-    def record(name, value):
+    def record(name: str, value: float) -> None:
         seconds[name] = value
         print(f"{shape.__name__}: {name}: {value:.1f} s", file=sys.stderr)
 
@@ -152,14 +154,14 @@ def time_shape(shape, count, direct, cli, java):
     return seconds
 
 
-def measure_memory(count, port, cli):
+def measure_memory(count: int, port: int, cli: list[str]) -> dict[str, dict[str, float]]:
     """Returns the peak megabytes of each reading command, by the size of the tree."""
     measure([*cli, "create", "/t"])
     for copy in range(10):
         create_tree(port, f"/t/{copy}", mixed, count)
     lines = ["find", "find -acl world:anyone:w", "ls -R", "export", "du -d 2", "du"]
 
-    def peak(line, root):
+    def peak(line: str, root: str) -> float:
         # GNU time keeps this script's own memory out of the figure.
         name, *options = line.split()
         with tempfile.NamedTemporaryFile() as file:
@@ -174,7 +176,7 @@ def measure_memory(count, port, cli):
         return {title: {line: each.result() for line, each in column.items()} for title, column in peaks.items()}
 
 
-def main():
+def main() -> None:
     arguments = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     arguments.add_argument("--oxkeeper", default=str(ROOT / "target/release/oxkeeper"))
     arguments.add_argument("--znodes", type=int, default=100_000)

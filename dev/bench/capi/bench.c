@@ -3,7 +3,7 @@
  *
  *     bench host:port [seconds]
  *
- * Prints one "name value" line for each figure. Reads only: the server's share of the work is the same for both.
+ * Prints one "name value" line for each figure. The server's share of the work is the same for both.
  */
 #include <poll.h>
 #include <pthread.h>
@@ -16,7 +16,7 @@
 #include <unistd.h>
 #include <zookeeper.h>
 
-enum { WINDOW = 1000, SYNC_CALLS = 20000, HANDLES = 40, LARGE_BYTES = 500000, LARGE_READS = 2000 };
+enum { WINDOW = 1000, SYNC_CALLS = 20000, HANDLES = 40, LARGE_BYTES = 500000, LARGE_READS = 2000, QUEUED_WRITES = 100 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
@@ -108,6 +108,32 @@ static double read_large(zhandle_t *zh, char *buffer, int depth)
     return (now(CLOCK_PROCESS_CPUTIME_ID) - cpu) * 1e6 / LARGE_READS;
 }
 
+static void on_written(int rc, const struct Stat *stat, const void *data)
+{
+    (void)stat;
+    (void)data;
+    if (rc != ZOK)
+        exit(1);
+    sem_post(&large_window);
+}
+
+/* Returns the CPU time of a large write in microseconds, if many are queued at once. */
+static double write_large(zhandle_t *zh, const char *buffer)
+{
+    double cpu = now(CLOCK_PROCESS_CPUTIME_ID);
+    int i;
+
+    sem_init(&large_window, 0, 0);
+    for (i = 0; i < QUEUED_WRITES; i++) {
+        if (zoo_aset(zh, name, buffer, LARGE_BYTES, -1, on_written, NULL) != ZOK)
+            exit(1);
+    }
+    for (i = 0; i < QUEUED_WRITES; i++)
+        sem_wait(&large_window);
+    sem_destroy(&large_window);
+    return (now(CLOCK_PROCESS_CPUTIME_ID) - cpu) * 1e6 / QUEUED_WRITES;
+}
+
 static int by_value(const void *a, const void *b)
 {
     double x = *(const double *)a, y = *(const double *)b;
@@ -189,10 +215,12 @@ int main(int argc, char **argv)
     }
     printf("memory_kb_per_handle %.1f\n", (double)(resident_kb() - before) / HANDLES);
     for (i = 0; i < HANDLES; i++)
+        zoo_set(many[i], name, large, 100000, -1);
+    printf("memory_kb_per_handle_after_large_write %.1f\n", (double)(resident_kb() - before) / HANDLES);
+    for (i = 0; i < HANDLES; i++)
         zookeeper_close(many[i]);
 
-    if (zoo_set(zh, name, large, sizeof large, -1) != ZOK)
-        return 1;
+    printf("large_queued_write_cpu_us_per_operation %.0f\n", write_large(zh, large));
     printf("large_sync_cpu_us_per_operation %.0f\n", read_large(zh, large, 0));
     for (i = 1; i <= 64; i *= 8)
         printf("large_async_depth_%d_cpu_us_per_operation %.0f\n", i, read_large(zh, large, i));

@@ -4,6 +4,7 @@ use crate::counts;
 use crate::echo::Echo;
 use crate::elections::{self, Event};
 use crate::endpoint::{Endpoint, client_context};
+use crate::features;
 use crate::frame::op;
 use crate::growth;
 use crate::page;
@@ -37,6 +38,8 @@ oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory un
   --brief               prints the expected results to standard error
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
   --clickhouse          counts without and with oxkeeper.clickhouse.enabled, and fails above 2 % more
+oxkeeper-bench features [load...] [options]      measures the CPU time of wchc, wchp, set-watches, multi-read, quota, audit and gz
+  --servers LIST        (default java-3.10.0,oxkeeper)  --rounds N    (default 5)
 oxkeeper-bench growth [--znodes N]               grows a tree, and serves, snapshots and restarts it after each step (default 1000000)
 oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow disks: one rejoins (rejoin), is needed for
                         the quorum (quorum), or all write snapshots under load (latency); needs a C compiler
@@ -76,6 +79,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "elections" => run_elections(&options),
             "shapes" => shapes::run(&options),
             "counts" => counts::run(&options),
+            "features" => features::run(&options),
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
             "release" => page::run(&options),

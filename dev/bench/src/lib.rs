@@ -6,7 +6,7 @@
 //! | [`server`], [`java`], [`ensemble`], `dataset` | start and fill servers, and read their resource use |
 //! | [`echo`], [`machine_pauses`], `disk_stalls` | show the machine's limits |
 //! | `small_requests`, `shapes` | measure throughput, latency and CPU time under load |
-//! | [`counts`], [`elections`], `growth`, `restarts`, `slow_disk` | the other benchmarks |
+//! | [`counts`], [`elections`], `features`, `growth`, `restarts`, `slow_disk` | the other benchmarks |
 //! | `page` | measures the figures of the manual, or compares two builds |
 //! | [`metric`], [`report`] | collect, save and render all results |
 //!
@@ -23,6 +23,7 @@ pub mod echo;
 pub mod elections;
 pub mod endpoint;
 pub mod ensemble;
+mod features;
 pub mod frame;
 mod growth;
 pub mod java;

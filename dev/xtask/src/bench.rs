@@ -16,8 +16,9 @@ const USAGE: &str = "\
 cargo xtask bench capi [SECONDS]       the C library beside ZooKeeper's
 cargo xtask bench zkcli [--rounds N]   the CLI beside ZooKeeper's
 cargo xtask bench zkcli --walk N       find and du beside ZooKeeper's ls -R, on N x N znodes
+cargo xtask bench subtrees [--memory]  the recursive shell commands at 5 ms per round trip
 
-builds, counts, elections, growth, release, shapes and slow-disk run the commands of oxkeeper-bench:
+builds, counts, elections, features, growth, release, shapes and slow-disk run the commands of oxkeeper-bench:
 ";
 
 /// Prints all benchmarks and their options. Builds `oxkeeper-bench`, which knows most of them.
@@ -35,13 +36,13 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match first {
         "capi" => capi::bench(root, rest),
         "counts" => counts(root, &target, rest),
-        "zkcli" => {
+        "subtrees" | "zkcli" => {
             build(root, &["--profile", SHIPPED, "-p", "oxkeeper"])?;
             let mut script = Command::new("python3");
-            script.arg(root.join("dev/bench/zkcli.py"));
+            script.arg(root.join(format!("dev/bench/{first}.py")));
             execute(script.arg("--oxkeeper").arg(target.join(SHIPPED).join("oxkeeper")).args(rest))
         }
-        "builds" | "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
+        "builds" | "elections" | "features" | "growth" | "release" | "shapes" | "slow-disk" => {
             execute(generator(root, &target, first, rest)?.args(rest))
         }
         _ => Err("name a benchmark; `cargo xtask bench --help` lists them".to_owned()),

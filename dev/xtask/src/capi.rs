@@ -119,7 +119,7 @@ pub(crate) fn fetch_bindings() -> Result<(), String> {
     })
 }
 
-/// Installs ruff, which Debian 12 does not have.
+/// Installs ruff, which Debian 12 does not have, and mypy.
 pub(crate) fn fetch_linter() -> Result<(), String> {
     let venv = clients::directory("ruff");
     let requirements = clients::sources().join("ruff/requirements.txt");

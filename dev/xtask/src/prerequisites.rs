@@ -96,11 +96,15 @@ pub(crate) static PACKAGING: Prerequisite = Prerequisite {
         ],
     )
 };
+/// Lints Python, and checks its types.
+pub(crate) static PYTHON_TOOLS: Prerequisite = Prerequisite {
+    fetch: capi::fetch_linter,
+    ..Prerequisite::packages("python-tools", &["python3-venv"])
+};
 /// Builds and lints the examples.
 static EXAMPLES: Prerequisite = Prerequisite {
-    depends_on: &[&COMPILERS, &GO],
-    fetch: capi::fetch_linter,
-    ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
+    depends_on: &[&COMPILERS, &GO, &PYTHON_TOOLS],
+    ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config"])
 };
 /// Builds programs for arm64, and runs them.
 pub(crate) static ARM64: Prerequisite = Prerequisite {
@@ -327,6 +331,7 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &GSSAPI,
     &KDC,
     &PACKAGING,
+    &PYTHON_TOOLS,
     &EXAMPLES,
     &JDK,
     &JAVA,

@@ -156,6 +156,11 @@ impl Deployment {
     }
 }
 
+/// Returns the CPU time of a process's JIT compilers.
+pub(crate) fn compiler_cpu(pid: u32) -> Duration {
+    threads(pid, is_compiler).map(|(_, cpu)| cpu).sum()
+}
+
 fn is_compiler(thread_name: &str) -> bool {
     thread_name.contains("CompilerThre")
 }

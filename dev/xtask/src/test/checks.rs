@@ -15,7 +15,8 @@ use crate::bench;
 use crate::clients::target;
 use crate::dependencies::{UNOPTIMISED, native_triple, without_aws_lc_build};
 use crate::prerequisites::{
-    ACTIONLINT, COMPILERS, CONSOLE_TOOLS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, VALGRIND,
+    ACTIONLINT, COMPILERS, CONSOLE_TOOLS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, PYTHON_TOOLS,
+    VALGRIND,
 };
 
 /// Names of the builds. The tests themselves are debug builds.
@@ -26,6 +27,11 @@ pub(super) const DEBUG_C_LIBRARY: &str = "debug C library";
 
 /// Older versions of gofmt exit with 0 even if they find differences.
 const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#;
+
+/// The other scripts in that directory have no type annotations.
+const PYTHON_LINT: &str = r#"PATH="$TOOLS:$PATH"; script=dev/bench/subtrees.py
+    ruff check --no-cache --select ANN,B,F,UP "$script"
+    mypy --cache-dir /dev/null --strict --allow-untyped-calls --follow-imports silent "$script""#;
 
 const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
     oxlint --deny-warnings compat-tests/clients/console
@@ -148,6 +154,9 @@ fn remaining_table() -> Vec<Step> {
                 .args(&[lint_directory()]),
             Step::xtask("oldest Rust", &["oldest-rust"]),
             Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
+            Step::new("Python lint", &["sh", "-ec", PYTHON_LINT])
+                .env("TOOLS", crate::clients::directory("ruff/bin"))
+                .needs(&[&PYTHON_TOOLS]),
             Step::new("console lint", &["sh", "-ec", CONSOLE_LINT])
                 .env("TOOLS", crate::clients::directory("console/node_modules/.bin"))
                 .needs(&[&CONSOLE_TOOLS]),
