@@ -182,6 +182,9 @@ impl Connection {
         if self.deliveries.is_empty() {
             self.deliveries = Batch::default();
         }
+        if let Some(Link { tls: Some(tls), .. }) = &mut self.link {
+            tls.release_buffer();
+        }
     }
 
     /// Continues the search for a read-write server.

@@ -535,8 +535,13 @@ impl TlsLayer {
 
         self.written_bytes = 0;
         self.ciphertext.clear();
-        self.ciphertext.shrink_to(RECORD_BYTES);
         Ok(())
+    }
+
+    /// Frees the memory that a large write has needed. Doing that after each write would cost
+    /// more in page faults than the encryption.
+    pub fn release_buffer(&mut self) {
+        self.ciphertext.shrink_to(RECORD_BYTES);
     }
 
     /// Sends `close_notify`, as far as the socket takes it without blocking.
