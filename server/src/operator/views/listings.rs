@@ -31,6 +31,7 @@ pub(super) struct WatchesBySession<'a>(pub &'a [ReactorHandle]);
 impl Listing for WatchesBySession<'_> {
     fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
         let mut budget = ITEMS_PER_SLICE;
+        let mut batch = Batch::default();
         for reactor in self.0 {
             for info in connections_of(reactor) {
                 pause_if_spent(&mut budget);
@@ -41,7 +42,7 @@ impl Listing for WatchesBySession<'_> {
                 drop(watches);
                 if is_listed {
                     each(Entry::Session(info.session))?;
-                    list_paths_of(reactor, &info, &mut budget, each)?;
+                    list_paths_of(reactor, &info, &mut budget, &mut batch, each)?;
                 }
             }
         }
@@ -53,9 +54,9 @@ fn list_paths_of(
     reactor: &ReactorHandle,
     info: &ConnectionInfo,
     budget: &mut usize,
+    batch: &mut Batch,
     each: &mut dyn FnMut(Entry<'_>) -> fmt::Result,
 ) -> fmt::Result {
-    let mut batch = Batch::default();
     let mut cursor = Some(0);
     while let Some(from) = cursor.take() {
         pause_if_spent(budget);
@@ -67,7 +68,7 @@ fn list_paths_of(
         drop(watches);
 
         if cursor.is_none() || batch.paths.len() >= BATCH_WATCHES {
-            std::mem::take(&mut batch).visit(|path, _| each(Entry::Path(path)))?;
+            batch.drain(|path, _| each(Entry::Path(path)))?;
         }
     }
     Ok(())
@@ -91,7 +92,7 @@ impl Listing for WatchesByPath<'_> {
                 table.fill(number, &mut batch);
             }
 
-            batch.visit(|path, sessions| {
+            batch.drain(|path, sessions| {
                 if !sessions.is_empty() {
                     each(Entry::Path(path))?;
                 }
@@ -254,7 +255,7 @@ impl Batch {
     }
 
     /// Passes each distinct path to `each`, with its distinct sessions in ascending order.
-    fn visit(mut self, mut each: impl FnMut(&str, &[SessionId]) -> fmt::Result) -> fmt::Result {
+    fn drain(&mut self, mut each: impl FnMut(&str, &[SessionId]) -> fmt::Result) -> fmt::Result {
         let text = |path: &BatchPath| &self.text[path.text.clone()];
         if self.paths.len() <= MAX_ALPHABETICAL_PATHS {
             self.paths.sort_unstable_by_key(text);
@@ -273,6 +274,10 @@ impl Batch {
             sessions.dedup();
             each(text(&equal[0]), &sessions)?;
         }
+
+        self.text.clear();
+        self.sessions.clear();
+        self.paths.clear();
         Ok(())
     }
 }
@@ -308,7 +313,7 @@ mod tests {
             }
 
             let mut listed = Vec::new();
-            let visited = batch.visit(|path, sessions| {
+            let visited = batch.drain(|path, sessions| {
                 listed.push((path.to_owned(), sessions.to_vec()));
                 Ok(())
             });
