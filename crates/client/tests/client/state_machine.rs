@@ -1206,7 +1206,7 @@ fn a_client_that_is_too_busy_to_ping_releases_its_memory_too() {
         assert_eq!(world.sent_headers().len(), 1, "no ping is due");
         world.reply(xid, 1, ErrorCode::OK, b"");
         assert!(xid > 1 || world.client.held_bytes() > 30_000);
-        world.advance(TIMEOUT_MS as u64 / 10);
+        world.advance(TIMEOUT_MS / 10);
         world.submit(0, &get(b"/a")).expect("the session is open");
     }
     assert!(world.client.held_bytes() < 1000, "{}", world.client.held_bytes());

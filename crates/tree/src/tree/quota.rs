@@ -7,6 +7,7 @@ use crate::tree::Tree;
 use crate::tree::node::Node;
 use crate::znode::contents::NewContent;
 use crate::znode::digest::NodeDigest;
+use oxkeeper_proto::java_string;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -81,7 +82,7 @@ impl StatsTrack {
         ];
         match fields.into_iter().find(|(name, _)| name.as_bytes() == key) {
             Some((_, field)) => *field = Some(value),
-            None => drop(self.others.insert(String::from_utf8_lossy(key).into_owned(), value)),
+            None => drop(self.others.insert(java_string::decode(key).into_owned(), value)),
         }
     }
 
@@ -90,7 +91,7 @@ impl StatsTrack {
     /// # Errors
     /// As [`StatsTrack::parse`], and if the data is null.
     pub fn from_data(data: Option<&[u8]>) -> Result<Self, StatsTrackError> {
-        Self::parse(&oxkeeper_proto::java_string::decode(data.ok_or(StatsTrackError)?))
+        Self::parse(&java_string::decode(data.ok_or(StatsTrackError)?))
     }
 
     /// Returns the number of nodes: the usage, or the soft limit.
