@@ -5,8 +5,9 @@ use super::frames::LENGTH_BYTES;
 use super::link::Buffer;
 use super::{Client, Phase};
 
-/// The minimum length of a frame that is received into a buffer of its own.
-pub const MIN_LARGE_FRAME_BYTES: usize = 16 << 10;
+/// The minimum length of a frame that is received into a buffer of its own. That saves a copy, but
+/// needs two reads for each frame.
+pub const MIN_LARGE_FRAME_BYTES: usize = 40 << 10;
 
 /// The padding in front of a large frame. The data of a `getData` reply begins at byte 24 of the
 /// frame, after the length prefix (4), the reply header (16) and the data length (4). The padding

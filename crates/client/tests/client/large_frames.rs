@@ -63,7 +63,7 @@ fn taking_a_reply_keeps_the_bytes_behind_it() {
 
 #[test]
 fn no_buffer_is_reserved_for_a_small_or_an_invalid_frame() {
-    assert!(receiving(&body(16_000)).0.client.partial_frame().is_none());
+    assert!(receiving(&body(40_000)).0.client.partial_frame().is_none());
 
     let mut world = TestClient::open("127.0.0.1:1");
     world.client.handle(0, Input::Received(&i32::MAX.to_be_bytes()));
