@@ -678,10 +678,10 @@ fn assert_runs_in_chroot(image: &Path) {
         let status = run(enter(&[script, &["status"]].concat()), &workspace(), "");
         assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
     }
-    let mut shell = enter(&["bin/zkCli.sh", "-server", &format!("127.0.0.1:{port}"), "stat", "/"]);
-    shell.env("TZ", "Asia/Tokyo");
+    let shell = enter(&["bin/zkCli.sh", "-server", &format!("127.0.0.1:{port}"), "stat", "/"]);
+    // `run` sets `TZ=Europe/Berlin`.
     let stat = run(shell, &workspace(), "");
-    assert!(stat.output.contains("Jan 01 09:00:00 JST 1970"), "{stat:?}");
+    assert!(stat.output.contains("Jan 01 01:00:00 CET 1970"), "{stat:?}");
     // The server does not run as root.
     let owner = run_ok("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
     assert_eq!(owner.trim(), "1000");

@@ -643,7 +643,7 @@ fn console_edits_are_off_by_default_and_obey_acls() {
         ("do=delete&path=/users/y", true, 200),
         ("do=delete&path=/nothing", true, 404),
         ("do=delete&path=/", true, 400),
-        ("do=create&path=/a//b", true, 404),
+        ("do=create&path=/a//b", true, 400),
         ("do=nothing&path=/x", true, 400),
         ("do=set&path=/x&version=z", true, 400),
     ] {

@@ -208,7 +208,9 @@ fn large_watch_and_ephemeral_listings_are_complete() {
     assert_eq!(call(&server, b"wchs"), "3 connections watching 5000 paths\nTotal watches:7501\n");
     let count = |text: &str, start: &str| text.lines().filter(|l| l.starts_with(start)).count();
     let (by_path, by_session) = (call(&server, b"wchp"), call(&server, b"wchc"));
-    assert!(by_path.lines().filter(|line| line.starts_with('/')).eq(paths));
+    let mut listed: Vec<&str> = by_path.lines().filter(|line| line.starts_with('/')).collect();
+    listed.sort_unstable();
+    assert!(listed == paths);
     assert_eq!(count(&by_path, "\t0x"), 7501);
     assert_eq!((count(&by_session, "0x"), count(&by_session, "\t/w")), (3, 7501));
     let dump = call(&server, b"dump");

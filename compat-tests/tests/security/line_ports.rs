@@ -285,6 +285,7 @@ fn admin_server_follows_the_client_port_to_loopback() {
         .line("admin.enableServer", "true")
         .line("admin.serverAddress", &host.to_string())
         .line("admin.serverPort", "8080")
+        .line("oxkeeper.console.enabled", "true")
         .member_line(0, "server.1", &line(&host.to_string()));
     let mut ensemble = Ensemble::at("client port on loopback", &plan, network.site());
     ensemble.start_all();
