@@ -243,12 +243,13 @@ impl Cluster {
             return;
         }
 
+        let derived_password = session.password();
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
             time_out: 10_000,
             session_id: session.0,
-            passwd: Some(&session.password()),
+            passwd: Some(&derived_password),
         };
         let slot = member.accept(now, 0);
         let was_global = self.oracle.is_global(session);
