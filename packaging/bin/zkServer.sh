@@ -250,7 +250,9 @@ case $1 in
     pid=$!
     # The server creates a missing dataDir, with the right mode and owner.
     for _ in {1..50}; do
-      [ ! -d "$(dirname "$ZOOPIDFILE")" ] && kill -0 "$pid" 2>/dev/null || break
+      if [ -d "$(dirname "$ZOOPIDFILE")" ] || ! kill -0 "$pid" 2>/dev/null; then
+        break
+      fi
       sleep 0.1
     done
     (umask o= && mkdir -p "$(dirname "$ZOOPIDFILE")")
