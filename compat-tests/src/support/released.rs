@@ -1,4 +1,4 @@
-//! Binaries of earlier releases.
+//! The sources and the binary of the previous release.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,9 @@ pub use oxkeeper_testkit::released::{PREVIOUS_VERSION, run_ok};
 
 use crate::support::paths::{target_directory, workspace};
 
-/// Calls [`released::build`] for this workspace.
-pub fn build(version: &str, commit: &str) -> PathBuf {
-    released::build(&workspace(), &target_directory(), version, commit)
+/// Unpacks the previous release, and returns its directory.
+pub fn previous_sources() -> PathBuf {
+    released::unpack(&workspace(), &target_directory())
 }
 
 /// Calls [`released::previous`] for this workspace.

@@ -662,6 +662,8 @@ fn kubernetes_accepts_the_manifests() {
         let kinds = fs::read_to_string(file).expect("a manifest").matches("\nkind: ").count();
         assert_eq!(objects, kinds, "{applied:?}");
     };
-    apply(helm::chart_0_1_0_directory().join("manifests.yaml"), &[" created"]);
+    let directory = TemporaryDirectory::new();
+    let previous = helm::write_file(&directory.path, "previous.yaml", &helm::previous_manifests());
+    apply(previous.into(), &[" created"]);
     apply(workspace().join("packaging/kubernetes/oxkeeper.yaml"), &[" configured", " unchanged"]);
 }

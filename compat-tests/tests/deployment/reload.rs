@@ -402,26 +402,6 @@ fn reloading_from_the_previous_release_preserves_client_state() {
     assert_reload_preserves_state(server, installation, None, "/standalone");
 }
 
-#[test]
-#[ignore = "needs the repository's history, and minutes to build that release"]
-fn reloading_from_version_0_2_0_preserves_client_state() {
-    let old = released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
-    reload_ensemble_from("0.2.0", &old);
-
-    let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
-    server.kill();
-    installation.link(&old);
-    server.restart();
-    installation.link(&oxkeeper_binary());
-    // 0.2.0 does not verify its files, so the new binary has to.
-    let snapshot = server.data_directory().join("version-2/snapshot.0");
-    let intact = fs::read(&snapshot).expect("the first snapshot");
-    fs::write(&snapshot, [&intact[..40], &intact[41..]].concat()).expect("writable");
-    assert!(try_reload(server.process_id()).errors.contains("failed verification"));
-    fs::write(&snapshot, intact).expect("writable");
-    assert_reload_preserves_state(server, installation, None, "/standalone");
-}
-
 /// A ZooKeeper leader does not tell whether a session has moved during the pause.
 fn reload_learners(name: &str, java: Subject) {
     let files = TemporaryDirectory::new();

@@ -1,4 +1,4 @@
-//! Builds earlier releases from the repository's history, unoptimised, in `target/released`.
+//! Builds the previous release from the repository's history, unoptimised, in `target/released`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,21 +7,21 @@ use std::process::Command;
 /// The release that the upgrade tests start from.
 pub const PREVIOUS_VERSION: &str = "0.8.0";
 /// The commit of that version. A clone may have no tags.
-pub const PREVIOUS_SOURCE: &str = "2cfd6fb2288834646dc89addce714bb37959a63b";
+const PREVIOUS_SOURCE: &str = "2cfd6fb2288834646dc89addce714bb37959a63b";
 
 /// Returns `OXKEEPER_PREVIOUS_BIN`, or else builds the previous release.
 pub fn previous(workspace: &Path, target: &Path) -> PathBuf {
     match std::env::var_os("OXKEEPER_PREVIOUS_BIN") {
         Some(path) => workspace.join(path),
-        None => build(workspace, target, PREVIOUS_VERSION, PREVIOUS_SOURCE),
+        None => build(workspace, target),
     }
 }
 
-/// Unpacks a version from its tag, or from `commit` in a clone without tags. Returns its directory.
-pub fn unpack(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
-    let revision = find_revision(workspace, version, commit);
+/// Unpacks the previous release, and returns its directory.
+pub fn unpack(workspace: &Path, target: &Path) -> PathBuf {
+    let revision = find_revision(workspace, PREVIOUS_VERSION, PREVIOUS_SOURCE);
 
-    let directory = target.join("released").join(version);
+    let directory = target.join("released").join(PREVIOUS_VERSION);
     fs::create_dir_all(&directory).expect("a directory below target");
     let archive = directory.join("source.tar");
     run_ok(git(workspace).args(["archive", &revision, "--output"]).arg(&archive));
@@ -30,9 +30,9 @@ pub fn unpack(workspace: &Path, target: &Path, version: &str, commit: &str) -> P
     directory
 }
 
-/// Builds a version that [`unpack`] finds, and returns its binary.
-pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
-    let directory = unpack(workspace, target, version, commit);
+/// Builds the previous release, and returns its binary.
+fn build(workspace: &Path, target: &Path) -> PathBuf {
+    let directory = unpack(workspace, target);
 
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_testkit::released::{self, PREVIOUS_SOURCE, PREVIOUS_VERSION};
+use oxkeeper_testkit::released;
 
 use crate::build::SHIPPED;
 use crate::clients::target;
@@ -42,7 +42,7 @@ pub(crate) fn build_previous(root: &Path) -> Result<PathBuf, String> {
         return Ok(binary.into());
     }
 
-    let sources = released::unpack(root, &target(), PREVIOUS_VERSION, PREVIOUS_SOURCE);
+    let sources = released::unpack(root, &target());
 
     let mut build = cargo(&sources);
     build.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);

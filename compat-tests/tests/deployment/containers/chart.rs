@@ -7,8 +7,8 @@ use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use serde_json::{Value, json};
 
 use crate::containers::helm::{
-    Manifests, array_items, chart_0_1_0_directory, chart_directory, empty_chart, helm_template,
-    text, write_file,
+    Manifests, array_items, chart_directory, empty_chart, helm_template, previous_chart_directory,
+    previous_manifests, text, write_file,
 };
 use crate::containers::{manifest, run_ok};
 
@@ -217,21 +217,21 @@ fn helm_does_not_retry_a_backup_after_a_zxid_regression() {
     }
 }
 
-/// As a subchart, and with the defaults of 0.1.0 in place of its own, as `--reuse-values` has it.
+/// As a subchart, and with the previous chart's defaults, as `--reuse-values` has it.
 #[test]
 #[ignore = "needs helm"]
-fn helm_upgrade_from_chart_0_1_0_keeps_immutable_fields() {
+fn helm_upgrade_from_the_previous_chart_keeps_immutable_fields() {
     let parent = empty_chart();
     let subchart = parent.path.join("charts/oxkeeper");
     fs::create_dir(parent.path.join("charts")).expect("writable");
     run_ok(Command::new("cp").arg("-rL").arg(chart_directory()).arg(&subchart));
-    fs::copy(chart_0_1_0_directory().join("values.yaml"), subchart.join("values.yaml"))
+    fs::copy(previous_chart_directory().join("values.yaml"), subchart.join("values.yaml"))
         .expect("writable");
     let values = "global.storageClass=other,oxkeeper.enabled=true,oxkeeper.monitoring=true,\
                   oxkeeper.commonLabels.team=a";
     let upgraded =
         Manifests::parse(&helm_template(&parent.path, &["--set", values]).expect("accepted"));
-    let installed = Manifests::from_chart_0_1_0();
+    let installed = Manifests::parse(&previous_manifests());
     for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
         assert_eq!(
             upgraded.stateful_set_spec()[field],

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
+use oxkeeper_compat_tests::support::released;
 use serde_json::Value;
 
 /// The name of each release, as in `packaging/kubernetes`.
@@ -16,9 +17,14 @@ pub(super) fn chart_directory() -> PathBuf {
     workspace().join("packaging/helm/oxkeeper")
 }
 
-/// The directory with the defaults of the chart 0.1.0, and the manifests that it made of them.
-pub(super) fn chart_0_1_0_directory() -> PathBuf {
-    workspace().join("compat-tests/vectors/chart-0.1.0")
+/// Returns the chart of the previous release.
+pub(super) fn previous_chart_directory() -> PathBuf {
+    released::previous_sources().join("packaging/helm/oxkeeper")
+}
+
+/// Returns the manifests that the previous release's chart makes of its defaults.
+pub(super) fn previous_manifests() -> String {
+    helm_template(&previous_chart_directory(), &[]).expect("a released chart")
 }
 
 /// Returns what `helm template` prints, or its error.
@@ -57,13 +63,6 @@ impl Manifests {
         let values = write_file(&directory.path, "values.yaml", values);
         let rendered = helm_template(&chart_directory(), &[&["-f", &values], arguments].concat());
         Self::parse(&rendered.unwrap_or_else(|error| panic!("{error}")))
-    }
-
-    /// Returns the objects that the chart 0.1.0 made of its defaults.
-    pub(super) fn from_chart_0_1_0() -> Self {
-        Self::parse(
-            &fs::read_to_string(chart_0_1_0_directory().join("manifests.yaml")).expect("a file"),
-        )
     }
 
     /// Lets helm translate the YAML, so that it is read as Kubernetes reads it.

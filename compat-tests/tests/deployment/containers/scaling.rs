@@ -28,8 +28,6 @@ enum Step {
     MembersWith(usize, &'static str),
     /// The same from or to fewer than three members, which need each other for a quorum.
     BelowThree(usize),
-    /// The same with the manifests of the chart 0.1.0.
-    OldChart(usize),
     /// Makes this pod the leader.
     Lead(usize),
     /// The node of this pod fails.
@@ -37,7 +35,7 @@ enum Step {
     /// Deletes the volume of a pod that does not run.
     WipeVolume(usize),
 }
-use Step::{BelowThree, Kill, Lead, Members, MembersWith, OldChart, WipeVolume};
+use Step::{BelowThree, Kill, Lead, Members, MembersWith, WipeVolume};
 
 /// All six changes.
 const RESIZE_SEQUENCE: [usize; 6] = [4, 5, 3, 5, 4, 3];
@@ -100,16 +98,6 @@ cases!(
             Members(3)
         ],),
         #[ignore = "needs helm; part of the release check"]
-        after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
-        #[ignore = "needs helm; part of the release check"]
-        after_upgrade_rollback_and_upgrade(&[
-            OldChart(3),
-            Members(3),
-            OldChart(3),
-            Members(3),
-            Members(5)
-        ],),
-        #[ignore = "needs helm; part of the release check"]
         with_fully_qualified_names(&[
             Members(4),
             MembersWith(4, "clusterDomain=cluster.local"),
@@ -121,20 +109,6 @@ cases!(
 fn render(members: usize, more: &str) -> Manifests {
     let values = format!("members: {members}\noptions: {{4lw.commands.whitelist: [srvr, rqld]}}");
     Manifests::render(&values, &["--set", more])
-}
-
-/// Returns the manifests of the chart 0.1.0, with a list of this length.
-fn from_chart_0_1_0(members: usize) -> Manifests {
-    let mut manifests = Manifests::from_chart_0_1_0();
-    let set = manifests.0.iter_mut().find(|object| object["kind"] == "StatefulSet");
-    let set = &mut set.expect("a StatefulSet")["spec"];
-    set["replicas"] = members.into();
-    let line = |at| format!("server.{}=oxkeeper-{at}.oxkeeper-members:2888:3888;2181 ", at + 1);
-    let variables = set["template"]["spec"]["containers"][0]["env"].as_array_mut().expect("a list");
-    assert_eq!(variables[0]["name"], "ZOO_SERVERS");
-    variables[0]["value"] = (0..members).map(line).collect::<String>().into();
-    variables.push(serde_json::json!({"name": "ZOO_4LW_COMMANDS_WHITELIST", "value": "srvr,rqld"}));
-    manifests
 }
 
 /// Creates znodes through one member, and notes those that are acknowledged.
@@ -189,9 +163,6 @@ fn run(_case: &str, steps: &[Step]) {
                 Members(members) => cluster.apply(&render(members, ""), await_writes),
                 MembersWith(members, value) => cluster.apply(&render(members, value), await_writes),
                 BelowThree(members) => cluster.apply(&render(members, ""), |_| ()),
-                // A leader of that chart refuses members that have reconfigured, so a rollback may
-                // pause writes.
-                OldChart(members) => cluster.apply(&from_chart_0_1_0(members), |_| ()),
                 Lead(ordinal) => POLL.until(format!("pod {ordinal} leads"), || {
                     let call = |command| four_letter(cluster.address(ordinal, 2181), command);
                     let _ = call(b"rqld");

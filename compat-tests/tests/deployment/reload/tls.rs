@@ -363,5 +363,5 @@ pub(super) fn version_0_8_0() -> std::path::PathBuf {
     if released::PREVIOUS_VERSION == "0.8.0" {
         return released::previous();
     }
-    released::build("0.8.0", "2cfd6fb2288834646dc89addce714bb37959a63b")
+    released::previous()
 }

@@ -66,7 +66,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("deployment::migration_guide", 2, 5, 2),
     ("deployment::old_versions", 2, 9, 2),
     (PACKAGES, 3, 4, 2),
-    // One case compiles 0.2.0, which would starve the servers of the others.
+    // Some cases compile the previous release, which would starve the servers of the others.
     ("deployment::reload", 2, 6, 1),
     ("deployment::rollback_check", 2, 5, 2),
     ("deployment::rolling_migration", 2, 2, 2),

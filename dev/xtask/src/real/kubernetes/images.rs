@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_testkit::released::{self, PREVIOUS_SOURCE, PREVIOUS_VERSION};
+use oxkeeper_testkit::released::{self, PREVIOUS_VERSION};
 use serde_json::json;
 
 use crate::arch::Arch;
@@ -34,7 +34,7 @@ pub(super) fn current(
 
 /// Unpacks the previous release from the history, and runs its own `dist`.
 pub(super) fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
-    let sources = StagingDir(released::unpack(root, &target(), PREVIOUS_VERSION, PREVIOUS_SOURCE));
+    let sources = StagingDir(released::unpack(root, &target()));
 
     let mut dist = cargo(&sources.0);
     dist.args(["xtask", "dist", "image", "--quick"]).env_remove("CARGO_TARGET_DIR");
