@@ -13,7 +13,7 @@
 
 pub use crate::wire::handoff::{
     Busy, Connection, ExportedRead, FormatError, Paths, PauseLimit, Serving, State, TrackedSession,
-    VERSION, supports_version,
+    VERSION,
 };
 
 use crate::core::Core;

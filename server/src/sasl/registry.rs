@@ -85,7 +85,6 @@ impl SaslRegistry {
     /// Revalidates the users from before a reload, and records those that are still valid. Returns
     /// each id, with a reason if its connections must be closed.
     pub(crate) fn revalidate(&self, exported: &Value) -> BTreeMap<String, Option<&'static str>> {
-        // Versions before 0.3.0 pass no replay cache.
         let replay_cache = exported["replay_cache"].as_str().unwrap_or_default();
         oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
 

@@ -5,7 +5,7 @@
 mod format;
 mod state;
 
-pub use format::{FormatError, VERSION, supports_version};
+pub use format::{FormatError, VERSION};
 pub use state::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
 
 use oxkeeper_proto::SessionId;

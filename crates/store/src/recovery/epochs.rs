@@ -329,15 +329,6 @@ impl EpochFiles {
         log_directory.record_at_startup(&log_directory.logs()?, logged.last.zxid)
     }
 
-    /// Returns the zxid of the last transaction that the record knows to be committed.
-    pub(crate) fn last_committed(&self) -> io::Result<Option<Zxid>> {
-        match self.read_record() {
-            Stored::Valid(record) => Ok(record.last_committed.map(|committed| committed.zxid)),
-            Stored::Missing | Stored::Corrupt => Ok(None),
-            Stored::Unreadable(error) => Err(error),
-        }
-    }
-
     /// Removes the operator's file `initialize`, if the start has found one.
     fn remove_initialize(&self) -> io::Result<()> {
         let Some(initialize) = &self.initialize else { return Ok(()) };

@@ -12,7 +12,7 @@ use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::store::integrity::{
-    RepairHooks, RescueSnapshot, TreeState, find_rescue_snapshots, repair, verify, verify_unopened,
+    RepairHooks, RescueSnapshot, TreeState, find_rescue_snapshots, repair, verify,
 };
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
@@ -243,18 +243,6 @@ fn nothing_is_repaired_beside_foreign_files() {
     server.repair();
     fs::remove_file(server.path(SNAPSHOT)).unwrap();
     assert!(created().is_none() || server.obstacle().contains("snapshot.0"));
-}
-
-#[test]
-fn external_verification_skips_an_incomplete_snapshot_and_detects_an_emptied_log() {
-    let server = RunningStore::start();
-    let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.root));
-    for name in ["snapshot.3", "snapshot.2.md5"] {
-        fs::write(server.path(name), "ZKSN").unwrap();
-    }
-    verify().unwrap();
-    fs::write(server.path(OPEN), "").unwrap();
-    verify().unwrap_err();
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) fn verifies_hostnames(config: &ServerConfig) -> bool {
 }
 
 /// Verifies the configured certificates against the results of [`active_chains`] and
-/// [`verifies_hostnames`]. Releases up to 0.4.0 send no chains.
+/// [`verifies_hostnames`].
 pub(super) fn check(
     config: &ServerConfig,
     active: &Value,

@@ -5,7 +5,7 @@
 //! standard input. It runs the startup checks without writing any file, and prints its verdict.
 //! Both messages are JSON, and later releases may only add fields.
 
-use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
+use super::launch_context::{Executable, exec_refusal};
 use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import};
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
@@ -17,8 +17,6 @@ use oxkeeper_config::args::Request;
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
-use oxkeeper_store::store::integrity::verify_unopened;
-use oxkeeper_store::{Directories, RealDisk};
 use oxkeeper_zab::Config;
 use rustix::fs::Access;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -57,6 +55,7 @@ pub(super) fn build_input(
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
         "content": content.map(handoff::to_base64),
+        // Without this, 0.8.0 would verify the files again.
         "are_files_verified": true,
         "kerberos": kerberos_watch::export(),
         "fixed": immutable_settings(config),
@@ -80,22 +79,13 @@ fn immutable_settings(config: &ServerConfig) -> Value {
     ])
 }
 
-/// What a binary that has passed the check reports about itself.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Capabilities {
-    /// Whether recovery skips the log records that the snapshot already contains. Releases up to
-    /// 0.3.0 scan the whole log in which the snapshot ends.
-    pub skips_covered_log: bool,
-    /// Its answer about TLS connections, which `tls_export` reads.
-    pub tls: Value,
-}
-
-/// Runs the new binary's check on this input.
+/// Runs the new binary's check on this input. Returns its answer about TLS connections, which is
+/// `null` if it cannot import them.
 pub(super) fn run_new_binary(
     binary: &Executable<'_>,
     check_input: &Value,
     signal_requests: &mut SignalRequests,
-) -> Result<Capabilities, Refusal> {
+) -> Result<Value, Refusal> {
     let broken = |problem: String| {
         Refusal::Broken(format!("the binary {} {problem}", binary.path.display()))
     };
@@ -116,10 +106,6 @@ pub(super) fn run_new_binary(
     let _ = output.rewind().and_then(|()| output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes));
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|problem| match problem {
         CheckFailure::Refusal(refusal) => refusal,
-        CheckFailure::ReloadUnsupported => Refusal::Restart(format!(
-            "the binary {} is Oxkeeper 0.1.0, which does not support reloads",
-            binary.path.display()
-        )),
         CheckFailure::NoVerdict(problem) => broken(problem),
     })
 }
@@ -172,34 +158,19 @@ fn wait(
 #[derive(Debug, PartialEq, Eq)]
 enum CheckFailure {
     Refusal(Refusal),
-    /// The binary is Oxkeeper 0.1.0, which does not support reloads.
-    ReloadUnsupported,
     /// The child printed no verdict. The text describes what happened instead.
     NoVerdict(String),
 }
 
-fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities, CheckFailure> {
+fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Value, CheckFailure> {
     let line = output.lines().rev().find_map(|line| line.strip_prefix(VERDICT_PREFIX));
     let verdict: Value = line.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
     let reason = || verdict["reason"].as_str().unwrap_or_default().to_owned();
     match verdict["verdict"].as_str().filter(|_| status.is_none_or(|status| status.success())) {
-        Some("good") => {
-            return Ok(Capabilities {
-                skips_covered_log: verdict["skips_covered_log"] == true,
-                tls: verdict["tls"].clone(),
-            });
-        }
+        Some("good") => return Ok(verdict["tls"].clone()),
         Some("broken") => return Err(CheckFailure::Refusal(Refusal::Broken(reason()))),
         Some(_) => return Err(CheckFailure::Refusal(Refusal::Restart(reason()))),
         None => {}
-    }
-
-    // Oxkeeper 0.1.0 does not know the check flag. It rejects it as an unknown option or, when it
-    // is invoked as the container's `zkServer.sh`, prints that script's usage.
-    let usages =
-        [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
-    if usages.iter().any(|usage| output.starts_with(usage)) {
-        return Err(CheckFailure::ReloadUnsupported);
     }
 
     let status = status.map_or(String::new(), |status| format!(" ({status})"));
@@ -220,6 +191,7 @@ pub(crate) fn check_in_child(request: Request) {
     let verdict = match validate(request, &check_input) {
         Ok(config) => {
             let tls = tls_import::check_chains(&config, &check_input["tls"], started);
+            // Without `skips_covered_log`, 0.8.0 would overestimate the pause.
             json!({"verdict": "good", "skips_covered_log": true, "tls": tls})
         }
         Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
@@ -234,9 +206,6 @@ fn validate(mut request: Request, check_input: &Value) -> Result<ServerConfig, R
     let LoadedConfig { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     config.apply_address_preference();
-    if check_input["are_files_verified"] != true {
-        verify_files(check_input).map_err(Refusal::Broken)?;
-    }
 
     // Check for startup errors first. The later checks advise a restart when they fail, which is
     // good advice only if the server can start.
@@ -248,9 +217,7 @@ fn validate(mut request: Request, check_input: &Value) -> Result<ServerConfig, R
 
 fn check_state_format(check_input: &Value) -> Result<(), Refusal> {
     let version = |name: &str| check_input[name].as_u64().and_then(|number| number.try_into().ok());
-    if !version("state").is_some_and(reload::supports_version)
-        || version("parcel") != Some(handoff::VERSION)
-    {
+    if version("state") != Some(reload::VERSION) || version("parcel") != Some(handoff::VERSION) {
         return Err(Refusal::Restart(format!(
             "the new binary does not support this server's reload state format (version {}.{})",
             check_input["state"], check_input["parcel"]
@@ -273,20 +240,6 @@ fn check_immutable_settings(config: &ServerConfig, check_input: &Value) -> Resul
         "{name} has changed from {} to {}, which requires a restart",
         old[1], new[1]
     )))
-}
-
-/// Verifies the data files. This is needed only if the running server is Oxkeeper 0.2.0, which does
-/// not verify them before a reload.
-fn verify_files(check_input: &Value) -> Result<(), String> {
-    // `fixed` has the pairs of `immutable_settings`: entry 1 is dataDir, and entry 2 is dataLogDir.
-    let path = |at: usize| check_input["fixed"][at][1].as_str().unwrap_or_default().into();
-    let directories = Directories { data: path(1), log: path(2) };
-    let verify = || verify_unopened(&RealDisk::shared(), &directories);
-    // Try three times, because the running server appends and purges meanwhile, which can make
-    // intact files fail the check.
-    verify().or_else(|_| verify()).or_else(|_| verify()).map_err(|error| {
-        format!("the data files in {} failed verification: {error}", directories.data.display())
-    })
 }
 
 /// Runs the checks of a startup, as far as they can run beside the running server.
@@ -371,8 +324,8 @@ mod tests {
     fn reload_requires_the_new_binary_to_pass_its_check_and_exit_cleanly() {
         let (success, crash) = (Some(ExitStatus::from_raw(0)), Some(ExitStatus::from_raw(11)));
         let good = format!("noise\n{VERDICT_PREFIX}{{\"verdict\":\"good\"}}\n");
-        assert_eq!(read_verdict(&good, success), Ok(Capabilities::default()));
-        assert_eq!(read_verdict(&good, None), Ok(Capabilities::default()));
+        assert_eq!(read_verdict(&good, success), Ok(Value::Null));
+        assert_eq!(read_verdict(&good, None), Ok(Value::Null));
         for (output, status) in
             [(&*good, crash), ("", success), (VERDICT_PREFIX, success), ("hi", None)]
         {
@@ -384,11 +337,5 @@ mod tests {
         let later = format!("{VERDICT_PREFIX}{{\"verdict\":\"unheard of\",\"reason\":\"why\"}}");
         let refusal = Refusal::Restart("why".to_owned());
         assert_eq!(read_verdict(&later, success), Err(CheckFailure::Refusal(refusal)));
-        for earlier in [
-            "oxkeeper: Invalid arguments: unknown option --check-reload\nUsage: oxkeeper",
-            "Usage: zkServer.sh {start-foreground|status|version} [zoo.cfg]",
-        ] {
-            assert_eq!(read_verdict(earlier, crash), Err(CheckFailure::ReloadUnsupported));
-        }
     }
 }

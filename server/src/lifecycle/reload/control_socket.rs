@@ -215,9 +215,9 @@ fn call_failure(process: u32, timeout: Duration, error: &io::Error) -> Outcome {
         ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
             EXIT_RESTART,
             format!(
-                "Process {process} cannot be reloaded: it is not an Oxkeeper server of version \
-                 0.2.0 or later, runs in another container, or does not run on Linux. No signal \
-                 was sent. Restart the server instead"
+                "Process {process} cannot be reloaded: it is not an Oxkeeper server, runs in \
+                 another container, or does not run on Linux. No signal was sent. Restart the \
+                 server instead"
             ),
         ),
         ErrorKind::WouldBlock | ErrorKind::TimedOut => (

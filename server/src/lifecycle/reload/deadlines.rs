@@ -10,7 +10,7 @@ use oxkeeper_kernel::exec::inherit;
 use oxkeeper_replica::reload::State;
 use rustix::net::{Shutdown, shutdown};
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write};
+use std::io::{self, Read as _, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, RawFd};
 use std::sync::Arc;
@@ -43,16 +43,18 @@ impl DeadlineTable {
         Ok(())
     }
 
-    /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
-    pub(super) fn read(mut file: &File) -> io::Result<Option<Self>> {
+    /// Reads the table, leaving the file positioned at the state.
+    pub(super) fn read(mut file: &File) -> io::Result<Self> {
         // The table begins with `MAGIC` and the length of its rows in bytes, 8 bytes each.
         let mut head = [[0; 8]; 2];
         file.read_exact(head.as_flattened_mut())?;
-        let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
+        let [MAGIC, length] = head else {
+            return Err(io::Error::other("it has no deadline table"));
+        };
 
         let mut rows = Vec::new();
         file.take(u64::from_be_bytes(length)).read_to_end(&mut rows)?;
-        Ok(Some(Self(rows.chunks(ROW_BYTES).filter_map(handoff::decode_socket).collect())))
+        Ok(Self(rows.chunks(ROW_BYTES).filter_map(handoff::decode_socket).collect()))
     }
 }
 

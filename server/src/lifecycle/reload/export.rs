@@ -25,7 +25,6 @@
 mod preparation;
 mod transfer;
 
-use super::check::Capabilities;
 use super::launch_context::Executable;
 use super::pause::Slowdown;
 use super::tls_export::{ClientChains, TlsExport};
@@ -125,7 +124,7 @@ pub(super) fn hand_off(
         ports.into_iter().map(|(option, _, address)| (option, address)).collect();
     let members = server.dispatcher.core().peer().config().clone();
     let check_input = check::build_input(config, &members, content.as_deref(), &bound_ports);
-    let (capabilities, tls) = check_binary(&binary, &check_input, &reactors, signal_requests)?;
+    let tls = check_binary(&binary, &check_input, &reactors, signal_requests)?;
 
     let exec = Exec {
         reloader,
@@ -137,7 +136,6 @@ pub(super) fn hand_off(
         callers,
         files: &files,
         start_ms,
-        capabilities,
         tls,
         slowdown,
     };
@@ -146,24 +144,24 @@ pub(super) fn hand_off(
     exec.try_repeatedly(&mut baseline, signal_requests)
 }
 
-/// Runs the pre-reload check. Also returns the exporter of TLS connections, if they can be kept.
+/// Runs the pre-reload check. Returns the exporter of TLS connections, if they can be kept.
 fn check_binary(
     binary: &Executable<'_>,
     check_input: &Value,
     reactors: &[Arc<SharedReactor>],
     signal_requests: &mut SignalRequests,
-) -> Result<(Capabilities, Option<TlsExport>), Refusal> {
+) -> Result<Option<TlsExport>, Refusal> {
     let chains = ClientChains::collect(reactors);
     let mut check_input = check_input.clone();
     check_input["tls"] = chains.check_input();
-    let capabilities = check::run_new_binary(binary, &check_input, signal_requests)?;
+    let tls_answer = check::run_new_binary(binary, &check_input, signal_requests)?;
 
-    let tls = chains.into_export(&capabilities.tls);
+    let tls = chains.into_export(&tls_answer);
     if tls.is_none() && reactors.iter().any(|it| !it.lock().peer_chains().is_empty()) {
         let path = binary.path.display();
         warn!("Reload: TLS clients must reconnect, because {path} cannot import their connections");
     }
-    Ok((capabilities, tls))
+    Ok(tls)
 }
 
 /// The state before the exec, with which the result of the reload is compared. It is accumulated
@@ -413,7 +411,6 @@ struct Exec<'a> {
     files: &'a IntegrityChecker,
     /// When the reload began, by the monotonic clock.
     start_ms: u64,
-    capabilities: Capabilities,
     /// `None` if TLS connections must be closed.
     tls: Option<TlsExport>,
     /// How much other load slowed down the verification of the data files.

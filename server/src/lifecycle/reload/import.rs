@@ -127,17 +127,13 @@ impl InheritedState {
 
     fn read(state: RawFd) -> io::Result<Self> {
         let mut file = inherit_as::<File>(state)?;
-        let sockets = DeadlineTable::read(&file)?.map(GuardedSockets::inherit).transpose()?;
+        let sockets = GuardedSockets::inherit(DeadlineTable::read(&file)?)?;
 
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         // The file is in memory, so this frees its pages.
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
-        let sockets = match sockets {
-            Some(sockets) => sockets,
-            None => GuardedSockets::inherit(DeadlineTable::from_state(&state)?)?,
-        };
 
         let corrupt = || io::Error::other("its list of file descriptors is corrupt");
         let handoff_state = HandoffState::decode(&state.extra).ok_or_else(corrupt)?;

@@ -3,8 +3,8 @@
 //! Writer and reader can be different releases, so a format version never changes. The decoder
 //! accepts only what the encoder can write, and rejects values that would overflow in the core.
 //!
-//! To add a field, raise [`VERSION`] and keep the older decoders. Only the statistics list may grow
-//! within a version. `tests/replica/reload.rs` pins the bytes of each.
+//! To add a field, raise [`VERSION`] and keep the previous release's decoder. Only the statistics
+//! list may grow within a version. `tests/replica/reload.rs` pins the bytes.
 //!
 //! # Layout
 //!
@@ -34,8 +34,7 @@
 //!
 //! A table of the times at which connections must be closed precedes the handoff state: `OXSOCKET`,
 //! the length of the rows (8), and a descriptor (4) and deadline (8) per connection. The new
-//! process enforces these before it reads the rest. Version 1, written by 0.2.0, has no deadline
-//! table, shared output or path list; each watch contains its path.
+//! process enforces these before it reads the rest.
 
 use super::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
 use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
@@ -46,16 +45,11 @@ use oxkeeper_tree::shared::Shared;
 use oxkeeper_tree::watches::WatchKinds;
 use oxkeeper_zab::ServingState;
 
-/// The version that this release writes.
+/// The version that this release writes and reads.
 pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"OXRELOAD";
 /// Upper bound on timestamps. No clock reaches it, and sums of such values do not overflow.
 const MAX_TIME_MS: u64 = 1 << 60;
-
-/// Returns whether this release reads a version.
-pub fn supports_version(version: u32) -> bool {
-    (1..=VERSION).contains(&version)
-}
 
 /// Why a [`State`] cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,7 +59,7 @@ pub enum FormatError {
     BadMagic,
     /// This release does not support the format version.
     #[error(
-        "the reload state has version {0}, but this binary supports only up to {VERSION}: restart \
+        "the reload state has version {0}, but this binary supports only {VERSION}: restart \
          the server instead of reloading it"
     )]
     Version(u32),
@@ -102,15 +96,12 @@ impl State {
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::BadMagic)?);
         let version = input.u32()?;
-        if !supports_version(version) {
+        if version != VERSION {
             return Err(FormatError::Version(version));
         }
 
-        let mut state = input.state(version)?;
-        // Version 1 has no shared parts: it stores all unsent output inline.
-        if version > 1 {
-            input.shared_parts(&mut state.connections)?;
-        }
+        let mut state = input.state()?;
+        input.shared_parts(&mut state.connections)?;
         if input.0.is_empty() { Ok(state) } else { Err(FormatError::Invalid("end")) }
     }
 }
@@ -286,7 +277,7 @@ struct Decoder<'a>(&'a [u8]);
 type Decoded<T> = Result<T, FormatError>;
 
 impl<'a> Decoder<'a> {
-    fn state(&mut self, version: u32) -> Decoded<State> {
+    fn state(&mut self) -> Decoded<State> {
         let mut paths = Paths::default();
         Ok(State {
             stopped_ms: self.time()?,
@@ -306,7 +297,7 @@ impl<'a> Decoder<'a> {
             })?,
             touched_sessions: self.list(|input| Ok((input.session()?, input.i32()?)))?,
             bans: self.list(|input| Ok((input.session()?, input.time()?)))?,
-            connections: self.connections(version, &mut paths)?,
+            connections: self.connections(&mut paths)?,
             paths,
             extra: self.bytes()?.to_vec(),
         })
@@ -327,29 +318,14 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    fn connections(&mut self, version: u32, paths: &mut Paths) -> Decoded<Vec<Connection>> {
-        if version == 1 {
-            // Version 1 has no table of paths: each watch has its own copy of its path.
-            let mut known = HashMap::default();
-            let mut intern = |path| *known.entry(path).or_insert_with(|| paths.push(path));
-            return self.list(|input| input.connection(|input| input.text().map(&mut intern)));
-        }
-
+    fn connections(&mut self, paths: &mut Paths) -> Decoded<Vec<Connection>> {
         for _ in 0..self.u64()? {
             paths.push(self.text()?);
         }
-        let read_path_index = |input: &mut Self| {
-            Some(input.u32()?).filter(|at| *at < paths.count()).ok_or(FormatError::Invalid("path"))
-        };
-        self.list(|input| input.connection(read_path_index))
+        self.list(|input| input.connection(paths))
     }
 
-    /// Reads one connection. `path` reads the path of a watch, whose encoding depends on the format
-    /// version, and returns its index in the table of paths.
-    fn connection(
-        &mut self,
-        mut path: impl FnMut(&mut Self) -> Decoded<u32>,
-    ) -> Decoded<Connection> {
+    fn connection(&mut self, paths: &Paths) -> Decoded<Connection> {
         let peer = self.address()?;
         let session = self.session()?;
         let timeout_ms = self.i32()?;
@@ -381,7 +357,10 @@ impl<'a> Decoder<'a> {
             keeper_features: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
-                let path = path(input)?;
+                let path = input.u32()?;
+                if path >= paths.count() {
+                    return Err(FormatError::Invalid("path"));
+                }
                 let kinds = WatchKinds::from_bits(input.u8()?);
                 Ok((path, kinds.ok_or(FormatError::Invalid("watch type"))?))
             })?,

@@ -3,7 +3,6 @@
 
 use super::{Corruption, Defect, Part};
 use crate::disk::{DiskRef, is_unreachable};
-use crate::recovery::epochs::EpochFiles;
 use crate::recovery::{History, OpenError, validate_logs, validate_logs_with_progress};
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::LogDirectory;
@@ -116,38 +115,6 @@ pub fn verify_closed(store: &Mutex<Store>, on_progress: &dyn Fn()) -> io::Result
 
     snapshot.verify(on_progress)?;
     Ok(validate_logs_with_progress(base, &logs, on_progress).map_err(without_remedy)?.last)
-}
-
-/// Verifies the files of a server that runs in another process. The result is less reliable than
-/// that of [`verify`]: it misses losses that only that server's memory would reveal, and concurrent
-/// appends can cause a false error.
-///
-/// # Errors
-/// Why a start on these files would fail or lose transactions.
-pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<()> {
-    let directory = directories.snapshots();
-    let committed = EpochFiles::new(disk, &directory, None).last_committed()?;
-    let snapshots = disk.list(&directory)?.into_iter();
-    let mut snapshots: Vec<_> =
-        snapshots.filter_map(|it| Some((names::snapshot_zxid(&it.name)?, it.name))).collect();
-    snapshots.sort();
-
-    // A start skips an incomplete snapshot, such as a killed ZooKeeper leaves.
-    let intact =
-        snapshots.iter().rfind(|(_, name)| snapshot::verify(disk, &directory.join(name)).is_ok());
-    let &(base, _) = intact.ok_or_else(|| io::Error::other("there is no intact snapshot"))?;
-
-    let newest = snapshots.last().map(|(zxid, _)| *zxid);
-    let logs = needed_logs(disk, directories, base)?;
-    let last = read_logs(disk, directories, base, &logs, None)?.last;
-    // The logs must reach every zxid that the files prove: the last committed one, and those in the
-    // names of the newest snapshot and the newest log.
-    match committed.max(newest).max(logs.last().copied()).filter(|reached| *reached > last) {
-        Some(zxid) => {
-            Err(io::Error::other(format!("the data ends at zxid {last}, expected at least {zxid}")))
-        }
-        None => Ok(()),
-    }
 }
 
 /// Lists the logs that a start would read after a snapshot.

@@ -153,9 +153,8 @@ impl Exec<'_> {
     fn state_size(&self) -> StateSize {
         let dispatcher = &self.server.dispatcher;
         let mut backlog = unpoisoned(dispatcher.services.store.lock()).measure_replay();
-        if self.capabilities.skips_covered_log {
-            backlog.covered_bytes = 0;
-        }
+        // Recovery after a reload skips the log records that the snapshot contains.
+        backlog.covered_bytes = 0;
         StateSize::from_tree(&dispatcher.tree(), backlog)
     }
 }
