@@ -356,17 +356,6 @@ fn bench(arguments: &[String]) -> ExitCode {
         return to_exit_code(Err(crate::bench::exec_load(arguments)));
     }
 
-    // Oxkeeper 0.5.0 passed these to the benchmark harness. As host names, they could direct a
-    // write load at a server that nobody meant.
-    if let Some(name) = arguments.first()
-        && matches!(name.as_str(), "compare" | "document" | "echo" | "ensemble" | "storm")
-    {
-        return to_exit_code(Err(Failure::usage(format!(
-            "`bench {name}` was removed; see `cargo xtask bench --help` in the source tree. For a \
-             host of that name, use -server {name}"
-        ))));
-    }
-
     match apply_client_properties("bench", arguments) {
         Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::bench),
         Err(failure) => to_exit_code(Err(failure)),

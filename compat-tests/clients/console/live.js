@@ -98,11 +98,7 @@ async function serverRejectsAChangeAfterTheLastPoll({
 }
 
 /** @param {Fixture} fixture */
-async function editSurvivesAChange({ page, hooks, show, write, read, has, text, picture }) {
-  // An open page must keep working after a rollback to 0.4.0, which ignores these parameters.
-  hooks.intercept = url => {
-    for (const name of ['parts', 'czxid']) url.searchParams.delete(name);
-  };
+async function editSurvivesAChange({ page, show, write, read, has, text, picture }) {
   await show('/edited', '!');
   await page.click('#edit');
   await page.keyboard.type('mi');

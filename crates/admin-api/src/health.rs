@@ -18,9 +18,7 @@ pub struct Health {
     pub sid: Option<i64>,
     pub leader: Option<i64>,
     /// Whether the server can write to its data directories now, which it must in an election.
-    /// Oxkeeper 0.6.0 and older do not report it.
     pub is_writable: Option<bool>,
-    /// Oxkeeper 0.7.0 and older do not report it.
     pub quorum_certificate: Option<QuorumCertificate>,
     /// `None` without a leader. Oxkeeper 0.8.0 and older do not report it.
     pub sessions: Option<Sessions>,

@@ -2,9 +2,9 @@
 //! keeps its leader as long as the followers reach it and append to their open logs. An election
 //! needs more: connections between the voters, certificates that pass a handshake, and new files.
 
-use oxkeeper_admin_api::health::{Finding, Health};
+use oxkeeper_admin_api::health::Health;
 use oxkeeper_base::escape::{Escaped, Notation};
-use oxkeeper_monitor::health::{Kind, MemberState};
+use oxkeeper_monitor::health::MemberState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Server ids.
@@ -34,7 +34,7 @@ impl Electorate {
             return;
         }
 
-        if !health.is_writable.unwrap_or_else(|| !health.findings.iter().any(means_unwritable)) {
+        if health.is_writable != Some(true) {
             self.unwritable.insert(id);
         }
         if let Some(obstacle) = certificate_obstacle(id, health) {
@@ -94,7 +94,7 @@ pub(crate) fn certificate_obstacle(id: i64, health: &Health) -> Option<String> {
 }
 
 /// Returns the warning for those of these named voters that do not report whether their quorum
-/// certificate is usable: ZooKeeper, and Oxkeeper up to 0.7.0.
+/// certificate is usable, such as ZooKeeper servers.
 pub(crate) fn unchecked_certificates(voters: &[(String, Option<Health>)]) -> Option<String> {
     let is_unchecked =
         |health: &Option<Health>| health.as_ref().is_none_or(|it| it.quorum_certificate.is_none());
@@ -109,17 +109,10 @@ pub(crate) fn unchecked_certificates(voters: &[(String, Option<Health>)]) -> Opt
     })
 }
 
-/// Interprets a finding of Oxkeeper 0.6.0 or older, which does not report `is_writable`.
-fn means_unwritable(Finding { kind, what, .. }: &Finding) -> bool {
-    kind == Kind::DiskFull.name()
-        || (kind == Kind::DiskErrors.name() && !what.starts_with("snapshots"))
-        || (kind == Kind::FilesCorrupt.name() && what.contains("cannot access"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_admin_api::health::{Member, QuorumCertificate};
+    use oxkeeper_admin_api::health::{Finding, Member, QuorumCertificate};
 
     fn missing(ids: &[i64]) -> Health {
         let member = |id: &i64| Member { sid: *id, state: "missing".into(), ..Member::default() };
@@ -189,21 +182,11 @@ mod tests {
     }
 
     #[test]
-    fn findings_tell_whether_an_older_release_can_write() {
-        for (kind, what, is_writable, is_usable) in [
-            ("disk-full", "the disk is full", None, false),
-            ("disk-errors", "a data directory is not writable: EIO", None, false),
-            ("disk-errors", "snapshots cannot be written to dataDir: EIO", None, true),
-            ("files-damaged", "the data files were repaired", None, true),
-            ("files-damaged", "unusable: cannot access /data", None, false),
-            ("disk-errors", "", Some(true), true),
-            ("clock", "", Some(false), false),
-        ] {
-            let finding = Finding { kind: kind.into(), what: what.into(), ..Finding::default() };
-            let health = Health { findings: vec![finding], is_writable, ..Health::default() };
+    fn a_voter_must_report_that_it_can_write() {
+        for (is_writable, is_usable) in [(Some(true), true), (Some(false), false), (None, false)] {
             let mut electorate = Electorate::new([1]);
-            electorate.add_report(1, &health);
-            assert_eq!(electorate.obstacles().is_empty(), is_usable, "{kind}: {what}");
+            electorate.add_report(1, &Health { is_writable, ..Health::default() });
+            assert_eq!(electorate.obstacles().is_empty(), is_usable, "{is_writable:?}");
         }
     }
 }

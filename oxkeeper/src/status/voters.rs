@@ -108,7 +108,7 @@ impl<'a> Voters<'a> {
 
     pub(super) fn standing(&self, server: &Responses) -> Standing {
         let health = server.health();
-        let own_id = health.as_ref().and_then(own_id);
+        let own_id = health.as_ref().and_then(|health| health.sid);
         let own_vote = health.as_ref().and_then(own_vote);
         let Some((leader, id)) = self.find_leader(server) else {
             return Standing { id: own_id, is_voter: own_vote, lag: None };
@@ -202,7 +202,7 @@ impl<'a> Voters<'a> {
         for (leader, health) in &self.leaders {
             let Some(health) = health else { continue };
             let id = match &own {
-                Some(own) if is_in_ensemble(own, health) => own_id(own),
+                Some(own) if is_in_ensemble(own, health) => own.sid,
                 // A server that is down or not serving reports no id, so its address must tell.
                 None if server.mode().is_none() => id_at(&server.address, &leader.address, health),
                 _ => None,
@@ -211,12 +211,6 @@ impl<'a> Voters<'a> {
         }
         if found.len() == 1 { found.pop() } else { None }
     }
-}
-
-/// Returns a server's id. Oxkeeper 0.5.0 has no `sid` field, so its id is known only while it is in
-/// its own list of members.
-fn own_id(health: &Health) -> Option<i64> {
-    health.sid.or_else(|| health.members.iter().find(|it| it.is_self).map(|it| it.sid))
 }
 
 /// Returns whether a server has a vote by its own account; `None` if it is standalone.
@@ -247,7 +241,7 @@ fn lag(member: &Member) -> Option<u64> {
 
 fn is_same_leader(one: &Health, other: &Health) -> bool {
     let addresses = one.members.iter().map(|member| &member.address);
-    own_id(one) == own_id(other)
+    one.sid == other.sid
         && one.since_ms.abs_diff(other.since_ms) < MAX_START_JITTER_MS
         && addresses.eq(other.members.iter().map(|member| &member.address))
 }
@@ -256,7 +250,7 @@ fn is_same_leader(one: &Health, other: &Health) -> bool {
 fn is_in_ensemble(server: &Health, leader: &Health) -> bool {
     let has_other_leader = match server.role.as_str() {
         "leader" => return is_same_leader(server, leader),
-        "follower" => server.leader != own_id(leader),
+        "follower" => server.leader != leader.sid,
         // An observer may name its observer master.
         _ => false,
     };

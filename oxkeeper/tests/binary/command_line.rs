@@ -108,7 +108,6 @@ fn status_4lw_and_bench_accept_the_server_option() {
         ("4lw srvr -server HOST,HOST", 2, "one server"),
         ("4lw hash -server HOST", 0, "no digest yet"),
         ("bench -server HOST/missing", 1, "NoNode"),
-        ("bench ensemble -server HOST", 2, "`bench ensemble` was removed"),
         ("bench -server HOST HOST", 2, "cannot be used with"),
     ] {
         let [line, part] = [line, part].map(|it| it.replace("HOST", &server.address.to_string()));

@@ -15,7 +15,7 @@ use std::fmt::Display;
 use unicode_width::UnicodeWidthStr as _;
 
 /// Sends an admin request, and returns the server's response or refusal. Returns `None` if the
-/// server does not support admin requests, because it runs ZooKeeper or Oxkeeper 0.1.0.
+/// server does not support admin requests, because it runs ZooKeeper.
 pub(super) fn send<T: DeserializeOwned>(
     context: &Context<'_>,
     request: &ClientAdminRequest,

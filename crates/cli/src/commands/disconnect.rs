@@ -20,8 +20,8 @@ fn send_request<T: DeserializeOwned>(
     context: &Context<'_>,
     request: &ClientAdminRequest,
 ) -> Result<T, Failure> {
-    let unsupported = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
-                  command. Connect to a server that runs Oxkeeper 0.2.0 or later.";
+    let unsupported = "This server runs ZooKeeper, which does not support this command. Connect to \
+                       a server that runs Oxkeeper.";
     admin_rpc::into_result(admin_rpc::send(context, request)?.ok_or(Failure::refused(unsupported))?)
 }
 

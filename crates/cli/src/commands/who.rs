@@ -191,9 +191,8 @@ fn omissions(response: &Who) -> Vec<String> {
     let mut lines = Vec::new();
     match response.watch_count.map(|count| count.saturating_sub(watchers.len())) {
         None => lines.push(
-            "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not report addresses or \
-             watchers. Connect to a server that runs 0.2.0 or later, or look up the session with \
-             `cons`."
+            "This server runs ZooKeeper, which does not report addresses or watchers. Connect to a \
+             server that runs Oxkeeper, or look up the session with `cons`."
                 .to_owned(),
         ),
         Some(0) if watchers.is_empty() => lines.push("No watches were found.".to_owned()),

@@ -159,9 +159,6 @@ fn poll_details(
         if !unanswered.contains(&command) {
             match four_letter(server, command) {
                 Ok(text) if query::is_not_whitelisted(command, &text) => {}
-                // Oxkeeper 0.1.0 does not know `clts`, and closes the connection.
-                Ok(text) if command == "clts" && text.is_empty() => {}
-                Err(error) if command == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
                 text => {
                     read(sample, &text?);
                     continue;

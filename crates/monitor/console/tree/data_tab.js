@@ -261,7 +261,7 @@ async function writeIfUnchanged(action, bytes) {
   const target = znode;
   const { czxid, version } = expected ?? {};
 
-  // The server checks both values, but after a rollback to 0.4.0 it would ignore the czxid.
+  // The server checks both values too, but only this read can explain a conflict.
   const obstacle = await refresh().then(
     () => (isVisible(target) ? describeConflict() : 'You have left the znode.'),
     api.errorMessage,

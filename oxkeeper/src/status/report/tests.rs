@@ -130,7 +130,6 @@ fn lag_comes_only_from_the_leader_of_the_same_ensemble() {
 #[test]
 fn observers_and_unlisted_servers_have_no_vote() {
     let without_five = |health: &mut api::Health| health.members.retain(|member| member.sid != 5);
-    let removed_old_release = oxkeeper(7, |health| health.sid = None);
     let standalone = oxkeeper(1, |health| {
         health.role = "standalone".to_owned();
         health.sid = None;
@@ -141,7 +140,6 @@ fn observers_and_unlisted_servers_have_no_vote() {
         ("observer", vec![healthy(1), healthy(6)], "6 no -"),
         ("observer alone", vec![healthy(6)], "6 no -"),
         ("removed", vec![healthy(1), healthy(7)], "7 no -"),
-        ("removed from 0.5.0", vec![removed_old_release], "- no -"),
         ("only in its own lines", vec![oxkeeper(1, without_five), healthy(5)], "5 no -"),
         ("standalone", vec![standalone], "- - -"),
     ] {

@@ -50,7 +50,7 @@ impl ClientAdmin {
         let mut candidates = vec![Vec::new(); transactions.len()];
         for answer in responses {
             let member = answer.member.map(|member| member.0);
-            let response = answer.response.unwrap_or_else(|| failure("it runs an older Oxkeeper"));
+            let response = answer.response;
             if let (Some(member), Some(cause)) = (member, response.error) {
                 missing.push(MissingMember { member, cause });
             }
@@ -118,7 +118,7 @@ pub(super) fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRe
 pub(super) fn respond(client_admin: &ClientAdmin, request: &Authors) -> Option<AuthorsResponse> {
     let work = || Ok(search_session_log(client_admin, &request.transactions));
     let outcome = client_admin.session_log_throttle.run(|| client_admin.is_stopping(), work);
-    Some(outcome.unwrap_or_else(|_| failure("it is overloaded")))
+    outcome.unwrap_or_else(|_| failure("it is overloaded"))
 }
 
 fn search_session_log(client_admin: &ClientAdmin, transactions: &[Transaction]) -> AuthorsResponse {

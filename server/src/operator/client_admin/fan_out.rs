@@ -108,7 +108,7 @@ impl<'a> FanOut<'a> {
         let entry = |(member, error): (&Sid, &Option<RpcError>)| {
             let cause = match (*error)? {
                 RpcError::Unreachable => "it is down, or its election port cannot be reached",
-                RpcError::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
+                RpcError::Silent => "it runs ZooKeeper, or it is stalled",
                 RpcError::Busy => "it is overloaded",
             };
             Some(MissingMember { member: member.0, cause: cause.to_owned() })

@@ -92,7 +92,7 @@ requests! {
     Disconnect => DisconnectResponse, disconnect;
     Close => CloseResponse, close;
     Console => ConsoleResponse, super::consoles::own_console;
-    Authors => Option<AuthorsResponse>, authors::respond;
+    Authors => AuthorsResponse, authors::respond;
 }
 
 /// Answers the request of another member, with `null` if it is unknown.
