@@ -125,11 +125,8 @@ if [ ! -e /etc/zookeeper/conf ] && [ ! -L /etc/zookeeper/conf ]; then
     echo "oxkeeper: see \"Move from a tarball\" in migrate-packages.md under /usr/share/doc/oxkeeper"
   fi
 fi
-# systemctl refuses to enable an alias in /etc, where versions up to 0.2.0 have it. The link is not a file of the package, since
-# rpm would overwrite an administrator's unit with it. It would also hide an init script.
-case "$(readlink /etc/systemd/system/zookeeper.service)" in
-  */oxkeeper.service) rm /etc/systemd/system/zookeeper.service ;;
-esac
+# systemctl refuses to enable an alias in /etc. The link is not a file of the package, since rpm would overwrite an
+# administrator's unit with it. It would also hide an init script.
 [ -x /etc/init.d/zookeeper ] || [ -e /etc/systemd/system/zookeeper.service ] ||
   ln -s -T oxkeeper.service /usr/lib/systemd/system/zookeeper.service 2>/dev/null || :
 if [ -d /run/systemd/system ]; then

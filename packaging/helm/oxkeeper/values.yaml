@@ -5,7 +5,7 @@
 members: 3
 
 # Helm hooks that tell the servers a new size before Kubernetes stops any pod. With auto, they are used if
-# Helm itself applies the release and image.tag is empty or a version from 0.3.0 on. Set true for Argo CD
+# Helm itself applies the release and image.tag is empty or a version. Set true for Argo CD
 # or a custom tag, and false if you use --no-hooks.
 sizeSignal:
   enabled: auto

@@ -198,11 +198,9 @@ pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
         let ports: Vec<_> = rules.iter().filter(admits).map(|rule| &rule["ports"]).collect();
         assert_eq!(ports, [&json!([{"port": port}])]);
     }
-    for value in ["image.tag=0.2.0-debug", "options.reconfigEnabled=false"] {
-        let arguments = ["--set", "sizeSignal.enabled=true", "--set", value];
-        let rendered = helm_template(&chart_directory(), &arguments).expect(value);
-        assert!(!rendered.contains("helm.sh/hook") && !rendered.contains("/ensemble"), "{value}");
-    }
+    let arguments = ["--set", "sizeSignal.enabled=true", "--set", "options.reconfigEnabled=false"];
+    let rendered = helm_template(&chart_directory(), &arguments).expect("accepted");
+    assert!(!rendered.contains("helm.sh/hook") && !rendered.contains("/ensemble"));
 }
 
 #[test]

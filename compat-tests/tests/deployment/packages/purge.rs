@@ -49,7 +49,6 @@ cases!(
     check,
     [
         purge_and_rollback("", "remove; dpkg -i new.deb; purge; roll_back --force-confold"),
-        purge_after_an_upgrade("", "remove; dpkg -i old.deb; dpkg -i new.deb; purge"),
         #[ignore = "part of the release check"]
         purge_before_postinst("", "remove; dpkg --unpack new.deb; purge; dpkg --configure -a"),
         #[ignore = "part of the release check"]
@@ -59,8 +58,6 @@ cases!(
             "",
             "dpkg -i new.deb; roll_back; dpkg -i new.deb; dpkg -i new.deb; purge"
         ),
-        #[ignore = "part of the release check"]
-        rollback_after_a_downgrade("", "dpkg -i new.deb; dpkg -i old.deb; roll_back"),
         #[ignore = "part of the release check"]
         purge_script("", "dpkg -i new.deb; sh packaging/deb/purge-zookeeper; dpkg -P oxkeeper"),
         #[ignore = "part of the release check"]

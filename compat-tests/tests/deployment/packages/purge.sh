@@ -1,7 +1,6 @@
 # shellcheck shell=bash
 # Sets up a member that was installed from Debian's packages, and defines the steps of purge.rs,
-# which runs it in a disposable root. new.deb has our maintainer scripts. old.deb is the same
-# without the protection of the configuration, like 0.3.0.
+# which runs it in a disposable root. new.deb has our maintainer scripts.
 
 CONF=/etc/zookeeper/conf
 SAMPLE=/etc/zookeeper/conf_example
@@ -54,10 +53,7 @@ cp packaging/deb/oxkeeper/* new/DEBIAN
 cp packaging/systemd/{prepare-settings,service-user} new/usr/share/oxkeeper
 # The real search would find the servers of other tests.
 ln -s /bin/true new/usr/share/oxkeeper/find-zookeeper
-cp -a new old
-echo '#!/bin/sh' | tee old/DEBIAN/{preinst,prerm,postrm}
-build new oxkeeper 0.4.0-1 {Conflicts,Replaces}': zookeeper, zookeeperd'
-build old oxkeeper 0.3.0-1 {Conflicts,Replaces}': zookeeper, zookeeperd'
+build new oxkeeper 1.0.0-1 {Conflicts,Replaces}': zookeeper, zookeeperd'
 
 dpkg -i zookeeper.deb zookeeperd.deb
 echo server.2=zk2:2888:3888 >>"$SAMPLE/zoo.cfg"

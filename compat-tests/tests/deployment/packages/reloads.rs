@@ -112,12 +112,6 @@ fn upgrades(service: &Service) {
         );
         service.run_ok(&script, Effect::None, "the earlier version is still running");
     }
-    // Up to 0.7.0, a server advises a restart after this refusal.
-    let timed_out_transfer = "printf '#!/bin/sh\\n[ $1 = reload ] || exec echo oxkeeper\\n\
-                              echo Reload refused: the leadership transfer timed out after 3 s\\n\
-                              exit 3\\n' > /usr/bin/new; chmod 755 /usr/bin/new; \
-                              mv /usr/bin/new /usr/bin/oxkeeper; dpkg-reconfigure oxkeeper 2>&1";
-    service.run_ok(timed_out_transfer, Effect::None, "may be unable to elect a leader");
     let policy = |denied: &str| {
         format!(
             "printf '#!/bin/sh\\ncase $2 in {denied}) exit 101; esac\\n' > /usr/sbin/policy-rc.d; \

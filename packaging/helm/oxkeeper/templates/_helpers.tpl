@@ -24,11 +24,6 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}
 {{- end }}
 
-{{- /* "true" or "false": whether the image is 0.3.0 or later. Empty if its tag is not a version. */ -}}
-{{- define "oxkeeper.isRecentImage" -}}
-{{- with regexFind "^v?(0|[1-9][0-9]*)\\.(0|[1-9][0-9]*)" (include "oxkeeper.tag" .) }}{{ semverCompare ">=0.3" . }}{{ end -}}
-{{- end }}
-
 {{- /* The DNS name of the headless Service. */ -}}
 {{- define "oxkeeper.domain" -}}
 {{ include "oxkeeper.name" . }}-members{{ with .Values.clusterDomain }}.{{ $.Release.Namespace }}.svc.{{ . }}{{ end }}

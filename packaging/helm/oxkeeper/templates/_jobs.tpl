@@ -6,10 +6,10 @@ hooks will run in order. Only when Helm talks to a cluster does `lookup` return 
 */ -}}
 {{- define "oxkeeper.wantsSizeSignal" -}}
 {{- $choice := toString (.Values.sizeSignal).enabled -}}
-{{- $isRecent := include "oxkeeper.isRecentImage" . -}}
+{{- $isVersion := regexMatch "^v?(0|[1-9][0-9]*)\\.[0-9]" (include "oxkeeper.tag" .) -}}
 {{- if eq $choice "true" -}}
-  {{- if ne $isRecent "false" }}true{{ end -}}
-{{- else if and (ne $choice "false") (eq $isRecent "true") -}}
+  true
+{{- else if and (ne $choice "false") $isVersion -}}
   {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end -}}
 {{- end -}}
 {{- end }}
@@ -28,7 +28,6 @@ hooks will run in order. Only when Helm talks to a cluster does `lookup` return 
 
 {{- /* The fields that these containers share. */ -}}
 {{- define "oxkeeper.tool" -}}
-{{- if eq (include "oxkeeper.isRecentImage" .) "false" }}{{ fail "backup and restore need image.tag 0.3.0 or later" }}{{ end -}}
 image: "{{ .Values.image.repository }}:{{ include "oxkeeper.tag" . }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 command: [oxkeeper]
