@@ -315,8 +315,8 @@ impl Connection {
                 Output::Connect(address) => self.start_connecting(address),
                 Output::Disconnect => self.disconnect(),
                 Output::Probe(address) => self.start_probe(address),
-                Output::Log(level, text) => {
-                    let function = log_format::function_name(&self.client.take_log_event());
+                Output::Log(level, event, text) => {
+                    let function = log_format::function_name(&event);
                     self.lines.push((level, function, text))
                 }
                 Output::Closed => self.is_closed = true,

@@ -137,7 +137,7 @@ pub enum Output<'a> {
     /// [`crate::Client::close`] is done. Drop the connection and the client.
     Closed,
     /// A line for the log.
-    Log(Level, String),
+    Log(Level, crate::LogEvent, String),
 }
 
 /// The outcome of a request: the server's reply, or the reason why there is none.

@@ -353,7 +353,7 @@ impl Engine {
             let Some(output) = turn.batch.take_output(output) else { continue };
 
             let action = match output {
-                Output::Log(level, text) => {
+                Output::Log(level, event, text) => {
                     // An error during a Kerberos step means that the connection has failed while we
                     // waited for the KDC. Log that cause instead of the connection's error.
                     let is_kdc_silent =
@@ -361,7 +361,7 @@ impl Engine {
                     turn.log.push(if is_kdc_silent {
                         (level, LogEvent::Other, KDC_TIMEOUT_MESSAGE.to_owned())
                     } else {
-                        (level, self.client.take_log_event(), text)
+                        (level, event, text)
                     });
                     continue;
                 }

@@ -86,15 +86,6 @@ impl Properties {
         self.0.push((name.to_owned(), value.to_owned()));
     }
 
-    /// As [`Self::load_file`], with the error as text.
-    ///
-    /// # Errors
-    /// The file cannot be read. The message names it.
-    #[deprecated = "use `load_file`, whose error is typed"]
-    pub fn add_file(&mut self, file: &str) -> Result<(), String> {
-        self.load_file(file).map_err(|error| error.to_string())
-    }
-
     /// Adds the properties of a file, such as that of the option `-client-configuration`. As in
     /// Java it is in ISO-8859-1, unless it is in UTF-16 or begins with the byte order mark of
     /// UTF-8.

@@ -41,8 +41,6 @@ pub(super) struct Outputs {
     pub watchers: Vec<WatcherId>,
     /// SASL token that was polled last.
     token: Vec<u8>,
-    /// The subject of the log line that was polled last.
-    log_event: LogEvent,
 }
 
 impl Outputs {
@@ -74,13 +72,6 @@ impl Outputs {
 }
 
 impl Client {
-    /// Returns the subject of the [`Output::Log`] that was polled last. It is not part of that
-    /// output, whose fields are stable.
-    #[doc(hidden)]
-    pub fn take_log_event(&mut self) -> LogEvent {
-        std::mem::take(&mut self.outputs.log_event)
-    }
-
     /// Takes the next output from the queue.
     pub(super) fn poll_queue(&mut self) -> Option<Output<'_>> {
         if let Some((pending, error)) = self.outputs.take_failed() {
@@ -113,10 +104,7 @@ impl Client {
                 Output::Completed(without_reply(tag, OpCode::AUTH, 0, error))
             }
             QueuedOutput::Closed => Output::Closed,
-            QueuedOutput::Log(level, event, text) => {
-                self.outputs.log_event = event;
-                Output::Log(level, text)
-            }
+            QueuedOutput::Log(level, event, text) => Output::Log(level, event, text),
         })
     }
 }

@@ -91,7 +91,7 @@ impl TestClient {
                     OwnedOutput::Session(e.state, e.watchers.iter().map(|w| w.0).collect())
                 }
                 Output::Closed => OwnedOutput::Closed,
-                Output::Log(_, text) => {
+                Output::Log(_, _, text) => {
                     self.log.push(text);
                     continue;
                 }

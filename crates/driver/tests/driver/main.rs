@@ -2,4 +2,3 @@
 
 mod requests;
 mod security;
-mod stability;

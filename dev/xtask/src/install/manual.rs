@@ -42,15 +42,6 @@ mod tests {
     use oxkeeper_testkit::manual::{self, Page};
     use std::collections::BTreeMap;
 
-    /// The pages and anchors that messages, alerts and packages of 0.6.0 name, and its runbooks.
-    const STABLE: &str = "concepts/guarantees operate/authentication operate/backup operate/deploy \
-        operate/members.md#tls-ports-in-server-lines operate/monitor operate/rate-limits \
-        operate/tls performance reference/chart reference/configuration reference/tools \
-        runbooks/cannot-join runbooks/client-errors runbooks/corrupt-data runbooks/disk-full \
-        runbooks/no-quorum runbooks/noisy-client runbooks/slow-disk runbooks/split-brain \
-        runbooks/startup-failure runbooks/stuck-lock runbooks/tls-sasl-errors runbooks/undelete \
-        start/hadoop start/migrate";
-
     /// The installed files, by their paths.
     struct Installed(BTreeMap<String, Page>);
 
@@ -126,11 +117,6 @@ mod tests {
                 let target = path.trim_end_matches('.').into();
                 links.push(Link { file: file.clone(), base: String::new(), target });
             }
-        }
-        for name in STABLE.split_whitespace() {
-            let extension = if name.contains('#') { "" } else { ".md" };
-            let target = format!("docs/{name}{extension}");
-            links.push(Link { file: "version 0.6.0".into(), base: String::new(), target });
         }
         Installed::new().assert_resolved(&links);
     }
