@@ -263,7 +263,7 @@ impl Following {
 
     /// Whether the leader may transfer leadership to this server.
     pub(crate) fn may_lead_next(&self) -> bool {
-        (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
+        self.flags.supports_transfer && !self.is_observer
     }
 
     /// Returns when the next tick is due. `next_tick_ms` is when the failure detector next measures
@@ -278,7 +278,7 @@ impl Following {
                 retry_ms.min(self.deadline_ms)
             }
             Stage::AwaitingVoters { until_ms, .. } => until_ms.min(self.deadline_ms),
-            Stage::Serving if self.needs_ticks() => {
+            Stage::Serving if self.is_leased() => {
                 observer_master.min(self.deadline_ms).min(next_tick_ms)
             }
             _ => observer_master.min(self.deadline_ms),
@@ -482,7 +482,7 @@ impl Following {
         }
 
         self.recheck_promise(now_ms, shared)?;
-        if self.needs_ticks() {
+        if self.is_leased() {
             self.renew_lease(now_ms, shared);
         }
 

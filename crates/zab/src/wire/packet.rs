@@ -352,9 +352,6 @@ impl LeaderInfo {
 /// UPTODATE (to learners that support leases). ZooKeeper neither sends nor reads data there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderFlags {
-    /// Whether the leader sends frequent PINGs, and its followers elect another leader soon after
-    /// those stop. Only leaders on Oxkeeper 0.1.0, which grant no leases, set this flag.
-    pub has_frequent_pings: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,
     /// All voters understand a leadership transfer.
@@ -371,7 +368,7 @@ pub struct LeaderFlags {
 }
 
 impl LeaderFlags {
-    const FREQUENT: u8 = 1;
+    // 1 is reserved.
     const SESSIONS: u8 = 2;
     const SUCCESSOR: u8 = 4;
     const LEASES: u8 = 8;
@@ -384,7 +381,6 @@ impl LeaderFlags {
         let (flags, rest) = data?.split_first()?;
         let successor = rest.get(..8).filter(|_| flags & Self::SUCCESSOR != 0);
         Some(Self {
-            has_frequent_pings: flags & Self::FREQUENT != 0,
             grants_leases: flags & Self::LEASES != 0,
             supports_transfer: flags & Self::SUPPORTS_TRANSFER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
@@ -398,8 +394,7 @@ impl LeaderFlags {
     /// Writes the data of a PING.
     pub fn encode(&self) -> Bytes {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        let flags = flag(self.has_frequent_pings, Self::FREQUENT)
-            | flag(self.grants_leases, Self::LEASES)
+        let flags = flag(self.grants_leases, Self::LEASES)
             | flag(self.supports_transfer, Self::SUPPORTS_TRANSFER)
             | flag(self.asks_for_sessions, Self::SESSIONS)
             | flag(self.asks_for_closed_sessions, Self::CLOSED_SESSIONS)
@@ -819,7 +814,6 @@ mod tests {
         assert_eq!(decode_closed(None), []);
         for (successor, length) in [(None, 1), (Some(Sid(-3)), 9)] {
             let leader_flags = LeaderFlags {
-                has_frequent_pings: true,
                 grants_leases: true,
                 supports_transfer: successor.is_some(),
                 asks_for_sessions: successor.is_none(),

@@ -4,7 +4,6 @@
 use super::Following;
 use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
-use crate::timers::ping_interval_ms;
 use crate::wire::heartbeat::LeaseMessage;
 use crate::wire::packet::{LeaderFlags, Packet};
 use oxkeeper_proto::mutant;
@@ -21,7 +20,7 @@ impl Following {
         shared.diagnostics.is_stalled = flags.is_stalled;
 
         let mut leases = shared.leases.lock();
-        leases.set_enabled(now_ms, flags.grants_leases || flags.has_frequent_pings);
+        leases.set_enabled(now_ms, flags.grants_leases);
         if flags.grants_leases {
             let via = if self.uses_observer_master() { self.upstream.sid } else { shared.me() };
             leases.follow(now_ms, self.leader, self.epoch, via);
@@ -55,25 +54,9 @@ impl Following {
         now_ms >= granted_ms + shared.options.sync_limit_ms()
     }
 
-    /// Whether [`Self::renew_lease`] is needed ten times a second.
-    pub(super) fn needs_ticks(&self) -> bool {
-        self.flags.grants_leases || self.flags.has_frequent_pings
-    }
-
     /// Updates the lease state and sends a renewal request over the quorum connection.
     pub(super) fn renew_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut leases = shared.leases.lock();
-        if self.flags.has_frequent_pings {
-            // A leader on Oxkeeper 0.1.0 grants no lease. But if it sends frequent PINGs, it has no
-            // follower on ZooKeeper, and is replaced after 700 ms of silence. So a lease is still
-            // needed, and the leader's last packet is the best available base.
-            //
-            // Observers get a PING only twice per tick, so their base is extended by that interval.
-            let interval_ms =
-                if self.is_observer { ping_interval_ms(shared.options.tick_ms) } else { 0 };
-            leases.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
-        }
-
         let has_unleased_learner =
             self.observer_master.as_ref().is_some_and(ObserverMaster::has_unleased_learner);
         leases.set_unleased(now_ms, self.is_leased() && has_unleased_learner);
