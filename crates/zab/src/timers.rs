@@ -176,10 +176,6 @@ pub(crate) const TRANSFER_PROBE_TIMEOUT_MS: u64 = 1500;
 /// or come back from a reload.
 pub(crate) const TRANSFER_PROBE_INTERVAL_MS: u64 = 50;
 
-/// Servers before 0.3.0 cannot be probed. They become eligible when this much of
-/// [`TRANSFER_PROBE_TIMEOUT_MS`] remains, so that probed ones are preferred.
-pub(crate) const UNPROBED_FALLBACK_MS: u64 = 1200;
-
 /// How long the leader waits for its last commits once it has found a successor. It is short
 /// because new writes wait too.
 pub(crate) const DRAIN_TIMEOUT_MS: u64 = 1000;

@@ -1,7 +1,7 @@
 //! Peers, usually three, on a network with one-way partitions, delay and process pauses.
 
 use bytes::Bytes;
-use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
+use oxkeeper_zab::packet::LeaderFlags;
 use oxkeeper_zab::{
     ClientEvent, Config, DiskStep, DurableState, ElectionCause, Input, LeaseMessage, LinkId,
     Member, Output, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
@@ -37,8 +37,6 @@ pub(crate) struct Cluster {
     /// The member that says as little as Java's.
     java: Option<usize>,
     pub dies_when_named: bool,
-    /// The member that takes no probes, like Oxkeeper 0.2.0.
-    pub old: Option<usize>,
     /// Half a round trip.
     pub delay_ms: u64,
     /// The further delay of some members' links. Between two of them, the longer one counts.
@@ -109,7 +107,6 @@ impl Cluster {
             inputs: peers.iter().map(|_| VecDeque::new()).collect(),
             java: None,
             dies_when_named: false,
-            old: None,
             delay_ms: 0,
             distant: BTreeMap::new(),
             handshake_ms: 0,
@@ -267,10 +264,6 @@ impl Cluster {
                 let Some((to, link)) = self.links.get(&(at, link)).copied() else { return };
                 if self.java == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
                     packet.data = packet.data.map(|data| data.slice(..20));
-                }
-                if self.old == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
-                    let info = LearnerInfo::decode(packet.data.as_deref());
-                    packet.data = Some(LearnerInfo { supports_probes: false, ..info }.encode());
                 }
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =

@@ -313,23 +313,6 @@ fn leader_pauses_raise_the_heartbeat_timeout_for_a_minute() {
 }
 
 #[test]
-fn a_leadership_transfer_prefers_followers_that_can_be_probed() {
-    for (blocked, successor) in [(None, 0), (Some(0), 1)] {
-        let mut cluster = Cluster::new(None);
-        cluster.old = Some(1);
-        cluster.reset_links();
-        cluster.run(1000);
-        cluster.blocked.extend(blocked);
-        cluster.peers[2].handle(
-            cluster.now_ms,
-            Input::TransferLeadership { departure: AfterTransfer::Follow, to: None },
-        );
-        cluster.run(500);
-        assert_eq!(cluster.roles()[successor], Role::Leading, "{blocked:?}");
-    }
-}
-
-#[test]
 fn a_leader_stays_if_no_follower_can_take_over() {
     let mut cluster = Cluster::new(None);
     cluster.blocked.insert(0);

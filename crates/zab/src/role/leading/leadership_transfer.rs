@@ -14,9 +14,7 @@ use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::probe::Probe;
 use crate::role::shared::Shared;
-use crate::timers::{
-    DISCONNECT_TIMEOUT_MS, DRAIN_TIMEOUT_MS, TRANSFER_PROBE_TIMEOUT_MS, UNPROBED_FALLBACK_MS,
-};
+use crate::timers::{DISCONNECT_TIMEOUT_MS, DRAIN_TIMEOUT_MS, TRANSFER_PROBE_TIMEOUT_MS};
 use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
 use log::{info, warn};
 use oxkeeper_proto::mutant;
@@ -40,9 +38,6 @@ pub(super) struct LeadershipTransfer {
     /// The deadline of the current step, milliseconds.
     deadline_ms: u64,
     reachability: ReachabilityCheck,
-    /// Whether servers before 0.3.0, which cannot be probed, are assumed to be reachable and to
-    /// reach all others. This is set if no probed candidate is found in time.
-    accepts_unprobed: bool,
 }
 
 impl LeadershipTransfer {
@@ -114,7 +109,6 @@ impl Leading {
             step: Step::Probing,
             deadline_ms,
             reachability,
-            accepts_unprobed: false,
         }));
     }
 
@@ -168,11 +162,7 @@ impl Leading {
             "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
              and not stopping; this server remains the leader"
         );
-        for learner in self
-            .learners
-            .iter()
-            .filter(|learner| supports_transfer(learner) && learner.supports_probes)
-        {
+        for learner in self.learners.iter().filter(|learner| supports_transfer(learner)) {
             shared.send(learner.link, Probe::Cancel.to_packet());
         }
         Ok(())
@@ -202,13 +192,9 @@ impl Leading {
             self.candidates(shared, transfer.to).map(|learner| learner.sid).collect();
         transfer.reachability.send_probes(now_ms, shared, &voters, &candidates);
 
-        transfer.accepts_unprobed |=
-            transfer.step == Step::Probing && now_ms + UNPROBED_FALLBACK_MS >= transfer.deadline_ms;
-        let accepts_unprobed = transfer.accepts_unprobed
-            || self.candidates(shared, transfer.to).all(|learner| !learner.supports_probes);
         let eligible: Vec<_> = self
             .candidates(shared, transfer.to)
-            .filter(|learner| self.is_eligible(shared, transfer, learner, accepts_unprobed))
+            .filter(|learner| self.is_eligible(shared, transfer, learner))
             .collect();
 
         let round_trip_ms = shared.leases.lock().probes.max_round_trip_ms(now_ms);
@@ -271,13 +257,9 @@ impl Leading {
         shared: &Shared,
         transfer: &LeadershipTransfer,
         candidate: &Learner,
-        accepts_unprobed: bool,
     ) -> bool {
-        let has_reached = |sid| transfer.reachability.has_reached(sid, candidate);
-        let follows = |learner: &Learner| {
-            supports_transfer(learner)
-                && if learner.supports_probes { has_reached(learner.sid) } else { accepts_unprobed }
-        };
+        let has_reached = |sid| transfer.reachability.has_reached(sid, candidate.sid);
+        let follows = |learner: &Learner| supports_transfer(learner) && has_reached(learner.sid);
         follows(candidate)
             && shared.is_quorum(|sid| {
                 if sid == shared.me() {
@@ -319,5 +301,5 @@ fn is_notified(learner: &Learner) -> bool {
 
 /// Returns whether a follower accepts the successor that this leader names.
 fn supports_transfer(learner: &Learner) -> bool {
-    is_notified(learner) && !learner.is_observer
+    is_notified(learner) && learner.supports_probes && !learner.is_observer
 }

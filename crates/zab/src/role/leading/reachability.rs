@@ -44,8 +44,7 @@ impl ReachabilityCheck {
             let is_open = self.reached.contains(&(candidate, candidate));
             let is_wanted =
                 |sid| (is_open || sid == candidate) && !self.reached.contains(&(sid, candidate));
-            for voter in voters.iter().filter(|voter| voter.supports_probes && is_wanted(voter.sid))
-            {
+            for voter in voters.iter().filter(|voter| is_wanted(voter.sid)) {
                 shared.send(voter.link, Probe::Port(candidate).to_packet());
             }
             if is_wanted(shared.me()) {
@@ -72,11 +71,8 @@ impl ReachabilityCheck {
         }
     }
 
-    /// Returns whether a voter has reached a candidate. One on Oxkeeper 0.2.0 or older cannot be
-    /// checked, and is taken to be reachable.
-    pub(super) fn has_reached(&self, voter: Sid, candidate: &Learner) -> bool {
-        !candidate.supports_probes
-            || self.reached.contains(&(voter, candidate.sid))
-            || (mutant!(SuccessorUnreachable) && voter != candidate.sid)
+    pub(super) fn has_reached(&self, voter: Sid, candidate: Sid) -> bool {
+        self.reached.contains(&(voter, candidate))
+            || (mutant!(SuccessorUnreachable) && voter != candidate)
     }
 }
