@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8080;
-/// The AdminServer command that streams a snapshot. ZooKeeper, and Oxkeeper before 0.4.0, ignore
-/// `persist=false`, and also keep the snapshot in their dataDir.
+/// The AdminServer command that streams a snapshot. ZooKeeper ignores `persist=false`, and also
+/// keeps the snapshot in its dataDir.
 const COMMAND: &str = "snapshot?streaming=true&persist=false";
 /// The exit code if the new snapshot has a lower zxid than an earlier backup. The snapshot is saved
 /// anyway, so a retry would succeed and hide the possible data loss. The separate code lets a

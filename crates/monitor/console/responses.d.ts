@@ -213,7 +213,7 @@ export interface Znode extends Value {
   matching: number;
   first: number;
   children: string[];
-  /** One for each child. A page may outlive a rollback to 0.5.0, which has none. */
+  /** One for each child. */
   child_marks?: ChildMarks[];
 }
 

@@ -163,8 +163,7 @@ impl ClientAdmin {
             return false;
         }
 
-        // ZooKeeper and Oxkeeper 0.2.0 do not support this query, so they count as serving if
-        // reachable.
+        // ZooKeeper does not support this query, so it counts as serving if reachable.
         let responses =
             members.call(&others, to_line(&Request::Serving).into(), || self.is_stopping());
         let not_serving = [Err(RpcError::Unreachable), Ok(b"false".to_vec())];

@@ -1,7 +1,6 @@
 //! `oxkeeper.clean`, which says how much of the newest transaction log was fsynced.
 //!
 //! It holds a [`CleanMarker`] after the log was closed, and a [`SyncProof`] while it is open.
-//! Releases up to 0.3.0 cannot parse a proof, and so correctly treat the log as not closed.
 //!
 //! ```text
 //! oxkeeper.synced 1

@@ -488,7 +488,7 @@ mod tests {
         }
     }
 
-    /// Development builds before 0.1.0 wrote this format, and ignore a file of format 2.
+    /// The members of 0.1.0-pre wrote this format.
     #[test]
     fn epoch_record_format_1_is_parsed() {
         let read = |text: &str| EpochRecord::parse(text.as_bytes());

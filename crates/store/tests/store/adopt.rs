@@ -163,7 +163,7 @@ fn data_that_zookeeper_wrote_after_a_crash_is_kept() {
     assert!(continued > 10);
 }
 
-/// What a development build before 0.1.0 leaves when the power goes between two of its steps.
+/// What 0.1.0-pre leaves when the power goes between two of its steps.
 #[test]
 fn a_snapshot_install_interrupted_in_an_older_release_is_finished() {
     let epoch_starts = Zxid::new(2, 7);

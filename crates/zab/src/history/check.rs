@@ -105,7 +105,7 @@ fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
         Some(begin) if begin.mark != Mark::UNKNOWN => true,
         // Only a standalone server continues the restored epoch.
         begin if last.epoch() == point.epoch() => begin.is_some(),
-        // A learner on 0.3.0, or with `forceSync=no`, may name no transaction after the restore.
+        // A learner with `forceSync=no` may name no transaction after the restore.
         _ => matches!(epoch_starts.start_of_epoch(last.epoch()), EpochStart::At(_)),
     };
 
@@ -202,7 +202,7 @@ mod tests {
                 None,
                 false,
             ),
-            ("member on 0.3.0", vec![leader_start(5)], z(5, 9), Some(z(3, 4)), false),
+            ("member with forceSync=no", vec![leader_start(5)], z(5, 9), Some(z(3, 4)), false),
         ] {
             let last_committed = committed.map(Milestone::unmarked);
             let summary = HistorySummary {

@@ -62,9 +62,9 @@ impl Status {
 pub enum Answer {
     /// The server has sent its status.
     Status(Status),
-    /// The server is alive but does not know the request: it runs 0.2.0, or lacks the option.
+    /// The server is alive but does not know the request: it lacks the option.
     Unsupported,
-    /// The server has not answered: it is paused or partitioned, or runs ZooKeeper or 0.1.0.
+    /// The server has not answered: it is paused or partitioned, or runs ZooKeeper.
     Silent,
 }
 

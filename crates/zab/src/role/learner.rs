@@ -209,8 +209,7 @@ impl Learner {
 
     /// Whether this learner, on a healthy link, reports progress within a round trip after its
     /// catch-up begins. That requires a catch-up from memory, which does not wait for this server's
-    /// disk, and a learner on 0.4.0 or later. Support for cumulative commits identifies that
-    /// release.
+    /// disk, and an Oxkeeper learner, which its support for cumulative commits identifies.
     pub(crate) fn reports_promptly(&self) -> bool {
         self.source == Source::Memory && self.supports_cumulative_commits
     }

@@ -1,8 +1,8 @@
 //! The wire format of the heartbeats that renew leases ([`crate::Leases`]).
 //!
 //! They are sent on the election connections, where no large message can delay them, and also as
-//! [`PacketKind::BEAT`] on the quorum connections. ZooKeeper and Oxkeeper 0.1.0 parse a heartbeat
-//! as a notification with an unknown state, and ignore it.
+//! [`PacketKind::BEAT`] on the quorum connections. ZooKeeper parses a heartbeat as a notification
+//! with an unknown state, and ignores it.
 
 use crate::config::quorum::Sid;
 use crate::wire::packet::{Packet, PacketKind};

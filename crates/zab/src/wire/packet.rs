@@ -96,7 +96,7 @@ kinds! {
     SESSIONKEY = 1008,
 }
 
-/// The zxid of a leader's PROGRESS packet from 0.4.0 on. It asks the learner to send PROGRESS and
+/// The zxid of a leader's PROGRESS packet. It asks the learner to send PROGRESS and
 /// SESSIONS after the catch-up, too.
 pub const REPORT_WHILE_SERVING: Zxid = Zxid(1);
 
@@ -256,9 +256,9 @@ pub struct LearnerInfo {
     pub summary: Option<HistorySummary>,
     /// Whether the learner holds a lease if its leader grants one. It says so after its history.
     pub supports_leases: bool,
-    /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
+    /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does.
     pub supports_probes: bool,
-    /// Whether one COMMIT may stand for all proposals up to its zxid, as from Oxkeeper 0.4.0 on.
+    /// Whether one COMMIT may stand for all proposals up to its zxid, as for Oxkeeper.
     pub supports_cumulative_commits: bool,
     /// Whether it answers digest polls, as Oxkeeper does from 0.9.0 on if digests are enabled.
     pub supports_digest_polls: bool,
@@ -313,8 +313,7 @@ pub struct LeaderInfo {
     /// Whether the leader's history holds that of the learner.
     pub answer: HistoryMatch,
     /// The ClickHouse Keeper write operations that the learner may forward on this link. They are
-    /// encoded in one last byte, which is omitted if there are none. Oxkeeper 0.1.0 ignores that
-    /// byte.
+    /// encoded in one last byte, which is omitted if there are none.
     pub keeper_features: Features,
 }
 

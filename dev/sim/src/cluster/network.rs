@@ -374,7 +374,7 @@ impl Cluster {
 
         let mut pieces = Vec::new();
         let mut take = |_| Ok(member.stream_snapshot());
-        // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
+        // Half of the time, the leader falls back to a snapshot file and its log.
         let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
         let resources = SyncResources { take, ..SyncResources::default() };
         let outcome = sync_learner(&store, &job, resources, &mut |piece| {

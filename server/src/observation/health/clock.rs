@@ -1,8 +1,8 @@
 //! Detects wall clock jumps, and tells clock skew from replication lag.
 //!
 //! A transaction's delay, this server's time minus the leader's timestamp, is the sum of both. When
-//! it is large, the server asks the leader for its time. ZooKeeper and Oxkeeper 0.3.0 do not
-//! answer; the skew is then estimated as the smallest delay under this leader.
+//! it is large, the server asks the leader for its time. ZooKeeper does not answer; the skew is
+//! then estimated as the smallest delay under this leader.
 
 use oxkeeper_monitor::health::{ClockFacts, OwnLag};
 use oxkeeper_replica::wire::request::Now;

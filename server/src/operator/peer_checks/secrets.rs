@@ -44,7 +44,6 @@ impl SecretCheck {
             let Some(comparison) = self.members.get_mut(sid) else { continue };
             comparison.ask_at_ms = response.is_err().then_some(now_ms + RETRY_INTERVAL_MS);
 
-            // Releases up to 0.6.0 respond with `null`, which leaves their secret unknown.
             let theirs: Option<u64> = response.ok().and_then(|it| serde_json::from_slice(&it).ok());
             comparison.differs = theirs.is_some_and(|theirs| theirs != own);
         }

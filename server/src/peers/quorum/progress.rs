@@ -33,8 +33,7 @@ impl Progress {
     }
 
     /// Reports to this server's core, and also to the leader with PROGRESS packets. Use it only if
-    /// the leader has asked for them, because ZooKeeper and Oxkeeper 0.2.0 close the link on such a
-    /// packet.
+    /// the leader has asked for them, because ZooKeeper closes the link on such a packet.
     fn to_leader(links: &Arc<Links>, link: LinkId) -> Self {
         Self { reports_to_leader: true, ..Self::local(links, link) }
     }
@@ -73,8 +72,8 @@ impl CatchUpReports {
         match packet.kind {
             PacketKind::PROGRESS if is_outgoing(link) => {
                 self.transfer = Some(Progress::to_leader(links, link));
-                // The zxid of this packet is not a transaction id. Leaders from Oxkeeper 0.4.0 on
-                // set it to `REPORT_WHILE_SERVING` to allow reports after the catch-up too.
+                // The zxid of this packet is not a transaction id. The leader sets it to
+                // `REPORT_WHILE_SERVING` to allow reports after the catch-up too.
                 self.receipt =
                     self.transfer.clone().filter(|_| packet.zxid == REPORT_WHILE_SERVING);
             }

@@ -12,8 +12,7 @@ use oxkeeper_proto::Zxid;
 /// Paces PROGRESS and SESSIONS packets.
 #[derive(Default)]
 pub(super) struct ProgressReports {
-    /// Whether the leader has asked for these reports. ZooKeeper, and Oxkeeper before 0.4.0, do
-    /// not.
+    /// Whether the leader has asked for these reports. ZooKeeper does not.
     is_enabled: bool,
     /// When the next PROGRESS packet may be sent.
     next_progress_ms: u64,

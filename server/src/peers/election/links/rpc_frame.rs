@@ -1,7 +1,7 @@
 //! The wire format of [RPCs](crate::peers::election::rpc) on the election connections.
 //!
 //! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
-//! which ZooKeeper and Oxkeeper 0.1.0 ignore.
+//! which ZooKeeper ignores.
 
 use super::ElectionLinks;
 use crate::peers::election::rpc::MEMBERSHIP_PREFIX;
