@@ -188,31 +188,13 @@ pub fn closest_match(
     known
         // The distance is at least the difference of the lengths, which is much cheaper to find.
         .filter(|known| known.chars().count().abs_diff(length) <= allowed)
-        .map(|known| (edit_distance(&lower, &known.to_ascii_lowercase()), known))
+        .map(|known| (strsim::levenshtein(&lower, &known.to_ascii_lowercase()), known))
         // Two transposed letters are one mistake, though a distance of two.
         .filter(|&(distance, known)| {
             distance <= allowed || (distance == 2 && sorted_letters(known) == sorted_letters(name))
         })
         .min()
         .map(|(_, known)| known)
-}
-
-/// Returns Levenshtein's distance.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    // `row[j]` is the distance between the part of `left` processed so far and the first `j`
-    // characters of `right`. `diagonal` is the previous row's value at the column to the left.
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (left_index, left_char) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = left_index + 1;
-        for (right_index, &right_char) in right.iter().enumerate() {
-            let replaced = diagonal + usize::from(left_char != right_char);
-            diagonal = row[right_index + 1];
-            row[right_index + 1] = replaced.min(diagonal + 1).min(row[right_index] + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

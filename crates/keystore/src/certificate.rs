@@ -5,6 +5,7 @@ use crate::der::{self, Malformed, Reader};
 use crate::host::Hosts;
 use crate::name;
 use crate::usage::Usage;
+use jiff::civil::Date;
 use std::borrow::Cow;
 use std::fmt;
 
@@ -285,25 +286,14 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
     let field = |at: usize| digits(rest.get(at * 2..at * 2 + 2).unwrap_or_default());
     let month = field(0)?;
     let day = field(1)?;
-    if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
+    if !(1..=31).contains(&day) {
         return Err(Malformed);
     }
 
-    let days = days_since_epoch(year, month, day);
+    // A day beyond the end of its month counts into the next one.
+    let first = Date::new(year as i16, month as i8, 1).map_err(|_| Malformed)?;
+    let days = first.duration_since(Date::constant(1970, 1, 1)).as_hours() / 24 + day - 1;
     Ok(((days * 24 + field(2)?) * 60 + field(3)? - offset_minutes) * 60 + field(4)?)
-}
-
-/// Returns the number of days from 1970-01-01 to a Gregorian date.
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    // Count years from March, so that the leap day is the last day of a year.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    // From March on, the month lengths repeat every five months, which have 153 days.
-    let days_before_month = (month * 153 + 2) / 5;
-
-    // The value of the sum below for 1970-01-01.
-    const EPOCH: i64 = 719_469;
-    year * 365 + leap_days + days_before_month + day - EPOCH
 }
 
 fn digits(text: &[u8]) -> Result<i64, Malformed> {

@@ -2,14 +2,15 @@
 
 use super::Report;
 use oxkeeper_config::args::Request;
-use oxkeeper_java_text::bounded;
+use oxkeeper_java_text::{bounded, encoding};
+use roxmltree::{Document, ParsingOptions};
 use std::path::Path;
 
 pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
     for name in ["logback.xml", "log4j.properties"] {
         let file = zoo_cfg.with_file_name(name);
         let mut appenders = bounded::read(&file)
-            .map(|text| custom_appenders(&String::from_utf8_lossy(&text)))
+            .map(|text| custom_appenders(&encoding::decode(&text)))
             .unwrap_or_default();
         // Skip appenders that `-Dzookeeper.root.logger` names too, since Oxkeeper reads that
         // property.
@@ -30,14 +31,10 @@ pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
 fn custom_appenders(text: &str) -> Vec<String> {
     let mut appenders: Vec<String> = Vec::new();
 
-    // XML: references outside of comments.
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (live, comment) = rest.split_once("<!--").unwrap_or((rest, ""));
-        let named =
-            live.split("<appender-ref").skip(1).filter_map(|tag| tag.split(['"', '\'']).nth(1));
-        appenders.extend(named.map(str::to_owned));
-        rest = comment.split_once("-->").map_or("", |(_, remainder)| remainder);
+    let parsing = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
+    if let Ok(xml) = Document::parse_with_options(text, parsing) {
+        let references = xml.descendants().filter(|node| node.has_tag_name("appender-ref"));
+        appenders.extend(references.filter_map(|node| node.attribute("ref")).map(str::to_owned));
     }
 
     // log4j.properties: the root logger has a level, then the appenders. A `${...}` variable is
@@ -69,7 +66,7 @@ mod tests {
                 &[][..],
             ),
             (
-                "<!-- a --><appender-ref ref='FILE'/><!-- b --><appender-ref ref=\"Syslog\"/>",
+                "<root><appender-ref ref='FILE'/><!-- b --><appender-ref ref=\"Syslog\"/></root>",
                 &["FILE", "Syslog"],
             ),
             ("log4j.rootLogger=${zookeeper.root.logger}\n#log4j.rootLogger=INFO, X\n", &[]),

@@ -4,21 +4,23 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use oxkeeper_monitor::health::ReplacedData;
-use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_replica::reload::Connection;
-use oxkeeper_store::LogHandoff;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
 
 /// Incremented for incompatible changes: a new required field, or a changed meaning.
 pub(super) const VERSION: u32 = 1;
 
-#[derive(Debug, Default, PartialEq)]
+/// Other releases read the keys, so they must not be renamed. A new field must be optional: one
+/// that is required would pass the pre-reload check, and stop the server after the exec.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct HandoffState {
-    /// The zoo.cfg that was checked.
-    pub zoo_cfg: Option<Vec<u8>>,
+    pub version: u32,
+    /// The zoo.cfg that was checked, in Base64.
+    #[serde(rename = "content", default)]
+    pub zoo_cfg: Value,
     /// The wall clock time at which the process started, before any reload.
     pub started_ms: i64,
     /// When the server stopped reading requests, on the monotonic clock.
@@ -38,32 +40,45 @@ pub(super) struct HandoffState {
     /// Connections that are not preserved. They are still passed on, so that the new binary can
     /// close them in an orderly way. If the exec closed them, unread input would cause a TCP reset,
     /// which destroys the last replies.
+    #[serde(rename = "left")]
     pub dropped: Vec<DroppedConnection>,
     /// Client connections that were closed since the reload began, including those in `dropped`.
+    #[serde(rename = "closed")]
     pub closed_count: usize,
     /// The previous authentication settings; see `revalidation`.
+    #[serde(rename = "terms", default)]
     pub auth_settings: Value,
     /// Pending `endsession` requests.
+    #[serde(rename = "endings", default)]
     pub session_terminations: Value,
     /// Warnings to append to the result.
+    #[serde(rename = "remarks")]
     pub warnings: Vec<String>,
-    /// The content of `/zookeeper/config`. Oxkeeper 0.2.0 does not pass it.
+    /// The content of `/zookeeper/config`.
     pub members: Option<String>,
     /// The description of the last file corruption that was repaired, and the monotonic time of the
     /// repair.
+    #[serde(rename = "repaired")]
     pub last_repair: Option<(String, u64)>,
     /// The evidence of a standalone server's health check `digest-mismatch`.
-    pub digest_mismatch: Option<Zxid>,
-    /// The evidence of the health check `data-replaced`.
-    pub replaced_data: Option<ReplacedData>,
+    #[serde(rename = "mismatch")]
+    pub digest_mismatch: Option<i64>,
+    /// The evidence of the health check `data-replaced`: the time, the zxid of the mismatch, and
+    /// the files that were set aside.
+    #[serde(rename = "replaced")]
+    pub replaced_data: Option<(u64, i64, Vec<String>)>,
     /// Whether the reader of the server's log has stopped in the middle of a line.
+    #[serde(rename = "unfinished_line", default)]
     pub has_unfinished_log_line: bool,
     /// How many lines were dropped since that reader stopped.
+    #[serde(rename = "dropped_lines", default)]
     pub dropped_log_lines: u64,
     /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
-    /// contains. Releases up to 0.3.0 pass none.
-    pub logs: LogHandoff,
+    /// contains. See [`oxkeeper_store::LogHandoff`].
+    #[serde(default)]
+    pub logs: String,
     /// Describes the trust store and CRLs to which each [`ChainStatus`] refers; see `tls_export`.
+    #[serde(default)]
     pub checked_stores: Value,
 }
 
@@ -86,107 +101,25 @@ impl ChainStatus {
     }
 }
 
-#[derive(Debug, PartialEq)]
-pub(super) struct DroppedConnection {
-    pub fd: RawFd,
-    pub session: SessionId,
-    pub peer: SocketAddr,
-}
+/// The socket, the session id and the peer of a connection that is not preserved.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct DroppedConnection(pub RawFd, pub i64, pub SocketAddr);
 
 impl HandoffState {
     pub(super) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
         let ports = self.ports.iter().map(|(_, fd)| fd);
-        let dropped = self.dropped.iter().map(|dropped| &dropped.fd);
+        let dropped = self.dropped.iter().map(|DroppedConnection(fd, ..)| fd);
         let others = self.locks.iter().chain(&self.listener).chain(self.callers.iter().flatten());
         ports.chain(dropped).chain(others).copied()
     }
 
-    /// Serialises the state as JSON. Other releases read the keys, so they must not be renamed.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let dropped =
-            self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));
-        let replaced =
-            self.replaced_data.as_ref().map(|it| (it.replaced_ms, it.mismatch.0, &it.set_aside));
-
-        let handoff_state = json!({
-            "version": VERSION,
-            "content": self.zoo_cfg.as_deref().map(to_base64),
-            "started_ms": self.started_ms,
-            "paused_ms": self.paused_ms,
-            "was_serving": self.was_serving,
-            "ports": self.ports,
-            "locks": self.locks,
-            "listener": self.listener,
-            "callers": self.callers,
-            "left": dropped.collect::<Vec<_>>(),
-            "closed": self.closed_count,
-            "terms": self.auth_settings,
-            "endings": self.session_terminations,
-            "remarks": self.warnings,
-            "members": self.members,
-            "repaired": self.last_repair,
-            "mismatch": self.digest_mismatch.map(|zxid| zxid.0),
-            "replaced": replaced,
-            "unfinished_line": self.has_unfinished_log_line,
-            "dropped_lines": self.dropped_log_lines,
-            "logs": self.logs.to_text(),
-            "checked_stores": self.checked_stores,
-        });
-        handoff_state.to_string().into_bytes()
+        serde_json::to_vec(self).expect("all keys are strings")
     }
 
     /// Returns `None` for corrupt input, or for another version.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut handoff_state: Value = serde_json::from_slice(bytes).ok()?;
-        let handoff_state = handoff_state
-            .as_object_mut()
-            .filter(|all| all.get("version") == Some(&json!(VERSION)))?;
-        macro_rules! field {
-            ($name:literal) => {
-                serde_json::from_value(handoff_state.remove($name).unwrap_or_default()).ok()?
-            };
-        }
-
-        let dropped: Vec<(RawFd, i64, SocketAddr)> = field!("left");
-        let dropped = dropped.into_iter().map(|(fd, id, peer)| DroppedConnection {
-            fd,
-            session: SessionId(id),
-            peer,
-        });
-        let logs: Option<String> = field!("logs");
-        let unfinished_line: Option<bool> = field!("unfinished_line");
-        let dropped_lines: Option<u64> = field!("dropped_lines");
-        let mismatch: Option<i64> = field!("mismatch");
-        let replaced: Option<(u64, i64, Vec<String>)> = field!("replaced");
-        let replaced_data = replaced.map(|(replaced_ms, mismatch, set_aside)| ReplacedData {
-            replaced_ms,
-            mismatch: Zxid(mismatch),
-            set_aside,
-        });
-
-        Some(Self {
-            zoo_cfg: from_base64(&field!("content")),
-            started_ms: field!("started_ms"),
-            paused_ms: field!("paused_ms"),
-            was_serving: field!("was_serving"),
-            ports: field!("ports"),
-            locks: field!("locks"),
-            listener: field!("listener"),
-            callers: field!("callers"),
-            dropped: dropped.collect(),
-            closed_count: field!("closed"),
-            auth_settings: field!("terms"),
-            session_terminations: field!("endings"),
-            warnings: field!("remarks"),
-            members: field!("members"),
-            last_repair: field!("repaired"),
-            digest_mismatch: mismatch.map(Zxid),
-            replaced_data,
-            has_unfinished_log_line: unfinished_line.unwrap_or(false),
-            dropped_log_lines: dropped_lines.unwrap_or(0),
-            logs: LogHandoff::parse(&logs.unwrap_or_default()),
-            checked_stores: field!("checked_stores"),
-        })
+        serde_json::from_slice(bytes).ok().filter(|state: &Self| state.version == VERSION)
     }
 }
 
@@ -233,16 +166,30 @@ pub(super) fn as_array(value: &Value) -> &[Value] {
 mod tests {
     use super::*;
 
-    /// A running server of any earlier release may write this.
+    /// Has only the required fields.
     const VERSION_1_STATE: &str = r#"{"callers":[[9],[10]],"closed":2,"content":"YT3/","endings":[],
         "left":[[11,-5,"[::1]:7"]],"listener":3,"locks":[7,8],"paused_ms":20,
         "ports":[["clientPort",6]],"remarks":["x"],"started_ms":10,"terms":{},"version":1,
         "was_serving":true}"#;
 
     #[test]
+    fn every_field_of_0_8_0_keeps_its_key_and_its_form() {
+        let state = r#"{"callers":[[9],[]],"closed":2,"content":"YT3/","dropped_lines":4,
+            "endings":[],"left":[[11,-5,"[fe80::1%2]:7"]],"listener":3,"locks":[7],"logs":"text",
+            "members":"version=1","mismatch":42,"paused_ms":20,"ports":[["clientPort",6]],
+            "remarks":["x"],"repaired":["log.1",15],"replaced":[16,41,["log.2"]],"started_ms":10,
+            "terms":{},"unfinished_line":true,"version":1,"was_serving":true}"#;
+        let mut expected: Value = serde_json::from_str(state).unwrap();
+        expected["checked_stores"] = Value::Null;
+
+        let encoded = HandoffState::decode(state.as_bytes()).expect("valid").encode();
+        assert_eq!(serde_json::from_slice::<Value>(&encoded).unwrap(), expected);
+    }
+
+    #[test]
     fn handoff_version_1_is_decoded_and_corrupt_input_does_not_panic() {
         let handoff_state = HandoffState::decode(VERSION_1_STATE.as_bytes()).expect("valid");
-        assert_eq!(handoff_state.zoo_cfg.as_deref(), Some(&b"a=\xff"[..]));
+        assert_eq!(from_base64(&handoff_state.zoo_cfg).unwrap(), b"a=\xff");
         assert_eq!(handoff_state.descriptors().collect::<Vec<_>>(), [6, 11, 7, 8, 3, 9, 10]);
         assert_eq!(HandoffState::decode(&handoff_state.encode()), Some(handoff_state));
         assert_eq!(HandoffState::decode(VERSION_1_STATE.replace(":1,", ":2,").as_bytes()), None);

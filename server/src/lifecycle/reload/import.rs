@@ -29,7 +29,7 @@ use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::health::{FileCorruption, Repair, ReplacedData};
 use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_net::{DescriptorHeadroom, Stream, mio};
-use oxkeeper_proto::{Milestone, SessionId};
+use oxkeeper_proto::{Milestone, SessionId, Zxid};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, State};
@@ -142,8 +142,8 @@ impl InheritedState {
         }
         oxkeeper_monitor::logging::inherit_dropped_lines(handoff_state.dropped_log_lines);
 
-        let close_dropped = |DroppedConnection { fd, session, peer }: &DroppedConnection| {
-            Ok(ClosedConnection::half_close(inherit_as(*fd)?, *session, *peer))
+        let close_dropped = |DroppedConnection(fd, session, peer): &DroppedConnection| {
+            Ok(ClosedConnection::half_close(inherit_as(*fd)?, SessionId(*session), *peer))
         };
         let closed = handoff_state.dropped.iter().map(close_dropped).collect::<io::Result<_>>()?;
 
@@ -186,7 +186,7 @@ impl InheritedState {
 
     /// Returns the zoo.cfg that was checked.
     pub(crate) fn take_zoo_cfg(&mut self) -> Option<Vec<u8>> {
-        self.pending_reload.handoff_state.zoo_cfg.take()
+        handoff::from_base64(&self.pending_reload.handoff_state.zoo_cfg.take())
     }
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
@@ -200,8 +200,8 @@ impl InheritedState {
         &self.locks
     }
 
-    pub(crate) fn logs(&self) -> &LogHandoff {
-        &self.pending_reload.handoff_state.logs
+    pub(crate) fn logs(&self) -> LogHandoff {
+        LogHandoff::parse(&self.pending_reload.handoff_state.logs)
     }
 
     /// Returns the last transaction that the clients have seen.
@@ -448,7 +448,7 @@ impl PendingReload {
         }
 
         if let Some(zxid) = handoff_state.digest_mismatch {
-            health.replacements.record_mismatch(zxid);
+            health.replacements.record_mismatch(Zxid(zxid));
         }
         inherit_findings(health, handoff_state.replaced_data, handoff_state.last_repair);
         for warning in handoff_state.warnings {
@@ -489,11 +489,11 @@ fn count_closed_since(dispatcher: &Dispatcher, kept: &[(ConnId, SessionId)]) -> 
 /// Keeps the health findings about the data from before the reload, unless there are newer ones.
 fn inherit_findings(
     health: &HealthObservations,
-    replaced_data: Option<ReplacedData>,
+    replaced_data: Option<(u64, i64, Vec<String>)>,
     last_repair: Option<(String, u64)>,
 ) {
-    if let Some(replaced) = replaced_data {
-        health.replacements.inherit(replaced);
+    if let Some((replaced_ms, zxid, set_aside)) = replaced_data {
+        health.replacements.inherit(ReplacedData { replaced_ms, mismatch: Zxid(zxid), set_aside });
     }
 
     if let Some((message, since_ms)) = last_repair {

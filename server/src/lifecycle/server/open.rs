@@ -144,7 +144,7 @@ fn recover(
             now,
             inherited.locks(),
             inherited.applied(),
-            inherited.logs(),
+            &inherited.logs(),
         ),
         None if is_restored => recovery::recover_after_restore(config, metrics, now),
         None => recovery::recover(config, metrics, now),

@@ -106,7 +106,7 @@ fn choose(
 /// Answers another member's request that begins with [`REQUEST_PREFIX`].
 pub(super) fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRequest) {
     let response = match serde_json::from_slice(&rpc_request.payload) {
-        Ok(Request::Authors(request)) => respond(client_admin, &request),
+        Ok(Request::Authors(request)) => Some(respond(client_admin, &request)),
         _ => None,
     };
     if let Some(members) = &client_admin.members {
@@ -114,8 +114,8 @@ pub(super) fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRe
     }
 }
 
-/// Returns this member's response. It is an `Option` because older releases respond with `null`.
-pub(super) fn respond(client_admin: &ClientAdmin, request: &Authors) -> Option<AuthorsResponse> {
+/// Returns this member's response.
+pub(super) fn respond(client_admin: &ClientAdmin, request: &Authors) -> AuthorsResponse {
     let work = || Ok(search_session_log(client_admin, &request.transactions));
     let outcome = client_admin.session_log_throttle.run(|| client_admin.is_stopping(), work);
     outcome.unwrap_or_else(|_| failure("it is overloaded"))

@@ -2,10 +2,10 @@
 
 use super::wire::HttpStream;
 use super::{CHUNK_BYTES, Content, MIN_BYTES_PER_SECOND, RESPONSE_TIMEOUT, Response, Stream};
-use oxkeeper_java_text::date::{CivilDateTime, MONTHS, WEEKDAYS};
+use jiff::Timestamp;
 use std::fs::File;
 use std::io::{self, Read};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Security headers of every response. They disable MIME sniffing, framing, caching and referrers.
 const SECURITY_HEADERS: &[(&str, &str)] = &[
@@ -72,7 +72,7 @@ fn format_head(response: &Response, length: u64, mode: ResponseMode, is_tls: boo
     let mut head = format!(
         "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
         reason_phrase(*status),
-        http_date(SystemTime::now())
+        Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT")
     );
 
     for (name, value) in headers {
@@ -166,14 +166,4 @@ pub(super) fn reason_phrase(status: u16) -> &'static str {
         505 => "HTTP Version Not Supported",
         _ => "",
     }
-}
-
-/// Shows a time as `Mon, 23 Nov 2026 04:43:36 GMT`.
-fn http_date(at: SystemTime) -> String {
-    let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-    let CivilDateTime { year, month, day, weekday, hour, minute, second } =
-        CivilDateTime::from_epoch_seconds(seconds);
-    let weekday = WEEKDAYS[weekday as usize];
-    let month = MONTHS[month as usize - 1];
-    format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }

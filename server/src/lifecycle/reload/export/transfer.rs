@@ -228,10 +228,13 @@ impl Exec<'_> {
         );
 
         let logs = unpoisoned(services.store.lock()).log_handoff();
+        let replacements = &services.health.replacements;
+        let mismatch = replacements.mismatch().filter(|_| services.config.ensemble.is_none());
         HandoffState {
-            logs,
+            version: handoff::VERSION,
+            logs: logs.to_text(),
             checked_stores: self.tls.as_ref().map_or(Value::Null, |tls| tls.checked_stores.clone()),
-            zoo_cfg: self.content.clone(),
+            zoo_cfg: self.content.as_deref().map(handoff::to_base64).into(),
             started_ms: self.reloader.started_ms,
             paused_ms,
             was_serving: services.status.get().is_serving(),
@@ -243,12 +246,10 @@ impl Exec<'_> {
             closed_count: 0,
             members: None,
             last_repair: corruption.map(|it| (it.message, it.since_ms)),
-            digest_mismatch: services
-                .health
-                .replacements
-                .mismatch()
-                .filter(|_| services.config.ensemble.is_none()),
-            replaced_data: services.health.replacements.last(),
+            digest_mismatch: mismatch.map(|zxid| zxid.0),
+            replaced_data: replacements
+                .last()
+                .map(|it| (it.replaced_ms, it.mismatch.0, it.set_aside)),
             has_unfinished_log_line: oxkeeper_monitor::logging::has_unfinished_line(),
             dropped_log_lines: oxkeeper_monitor::logging::dropped_lines(),
             auth_settings: revalidation::auth_settings(
@@ -337,7 +338,7 @@ fn list_dropped(
                 };
                 import::log_closing(session, socket.peer, reason);
             }
-            dropped.push(DroppedConnection { fd: socket.fd, session, peer: socket.peer });
+            dropped.push(DroppedConnection(socket.fd, session.0, socket.peer));
         }
     }
     dropped
