@@ -1,19 +1,21 @@
 //! Compares votes and decides when an election is over.
 
+use super::exclusions::RESTORED_EPOCH;
+use super::records::Tally;
 use super::{Election, ElectionOutput, Phase, vote_of};
 use crate::config::quorum::Sid;
 use crate::wire::notification::Notification;
 use crate::wire::vote::{PeerState, Vote};
 use oxkeeper_proto::Zxid;
-use std::collections::BTreeMap;
 
 impl Election {
     /// Decides without a further wait if this server would lead and every voter agrees, is
     /// disconnected or is the silent former leader. Nobody can then offer a better vote. After
     /// repeated splits, every voter must agree.
     pub(super) fn decide_early(&mut self) {
-        let agrees =
-            |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
+        let agrees = |sid: &Sid| {
+            self.records.get(*sid).counted.is_some_and(|vote| vote.agrees_with(&self.proposal))
+        };
         // After repeated splits, a better candidate may be absent only from this server's view.
         // Each early decision would fail, and its new round would cancel that candidate's wait.
         let is_absent = |sid: &Sid| {
@@ -37,19 +39,9 @@ impl Election {
             (false, true) => PeerState::Observing,
         };
 
-        let is_for = |other: &Vote| {
-            other.leader == vote.leader && other.election_epoch == vote.election_epoch
-        };
-        self.supporters = self
-            .received
-            .iter()
-            .chain(&self.decided_votes)
-            .filter(|(_, other)| is_for(other))
-            .map(|(sid, _)| *sid)
-            .collect();
-
+        self.records.record_supporters(vote);
         self.phase = Phase::Decided { state, vote };
-        self.original_vote.record_decision(vote);
+        self.original_decision = Some(vote);
         self.waiting.clear();
 
         self.outputs.push_back(ElectionOutput::Elected {
@@ -85,21 +77,21 @@ impl Election {
             && vote.election_epoch == self.round
             && self.exclusions.is_avoided(vote.leader)
             && self.rank(vote) > self.rank(&self.proposal)
-            && self.received.get(&from).is_some_and(|last| last.agrees_with(&self.proposal))
+            && self.records.get(from).counted.is_some_and(|last| last.agrees_with(&self.proposal))
     }
 
     /// Records that voters have left the leader of the decision. That is a split only if there is a
     /// better candidate. Otherwise a longer wait would just delay the next attempt.
     pub(crate) fn record_changed_votes(&mut self) {
         let decided = self.vote().rank();
-        if self.offers.iter().any(|(sid, (epoch, zxid))| (*epoch, *zxid, *sid) > decided) {
+        if self.offers().any(|(sid, (epoch, zxid))| (epoch, zxid, sid) > decided) {
             self.final_wait.record_split();
         }
     }
 
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.
     pub(crate) fn is_supporter(&self, sid: Sid) -> bool {
-        self.supporters.contains(&sid)
+        self.records.get(sid).is_supporter
     }
 
     /// Returns whether a designated leader needs no votes: it leads already, or is this server and
@@ -107,14 +99,15 @@ impl Election {
     pub(super) fn can_skip_voting(&self, leader: Sid) -> bool {
         if leader != self.me {
             return self
-                .decided_votes
-                .get(&leader)
+                .records
+                .get(leader)
+                .decided
                 .is_some_and(|own| own.leader == leader && own.state == PeerState::Leading);
         }
 
         let follows = |sid| {
             sid == self.me
-                || self.decided_votes.get(&sid).is_some_and(|vote| vote.leader == self.me)
+                || self.records.get(sid).decided.is_some_and(|vote| vote.leader == self.me)
         };
         !self.candidate.has_gap && self.quorum.is_reached(follows)
     }
@@ -124,18 +117,26 @@ impl Election {
         if self.quorum.has_two_voters() { self.oracle } else { None }
     }
 
-    /// Returns whether the votes that agree with this one are a quorum, also by the proposed
-    /// configuration if there is one.
-    pub(super) fn has_quorum(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
-        let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
+    /// Returns whether the votes of this round that agree with the proposal are a quorum, also by
+    /// the proposed configuration if there is one.
+    pub(super) fn has_quorum(&self) -> bool {
+        let vote = &self.proposal;
+        let agrees = |sid| self.agrees(Tally::Round, sid, vote);
+        // A restored server may not win while a conflicting unrestored one is known.
+        let may_win = vote.peer_epoch > RESTORED_EPOCH || self.restore_obstacle().is_none();
+
         // Apply the bootstrap rule in the election already. An elected leader would have to wait
         // for the same servers anyway, but would not notice an existing ensemble while it waits.
         let bootstrap_rule = self.bootstrap_rule.as_ref().filter(|_| self.is_bootstrap_vote(vote));
-        self.has_follower_quorum(votes, vote)
-            && self.exclusions.may_win(vote)
+        self.has_follower_quorum(Tally::Round, vote)
+            && may_win
             && !(self.has_unheard_voter && vote.is_for_empty_server())
             && bootstrap_rule.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
+    }
+
+    fn agrees(&self, tally: Tally, sid: Sid, vote: &Vote) -> bool {
+        self.records.vote(tally, sid).is_some_and(|other| vote.agrees_with(&other))
     }
 
     /// Returns whether a new server would found an ensemble with this vote, instead of joining one.
@@ -145,8 +146,8 @@ impl Election {
 
     /// Returns whether a quorum of the active configuration has decided for this vote. Java also
     /// asks for a quorum of the proposed one, and cannot join if its members never follow.
-    pub(super) fn has_follower_quorum(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
-        let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
+    pub(super) fn has_follower_quorum(&self, tally: Tally, vote: &Vote) -> bool {
+        let agrees = |sid| self.agrees(tally, sid, vote);
         let is_granted =
             self.oracle() == Some(true) && self.quorum.voters().iter().any(|sid| agrees(*sid));
         is_granted || self.quorum.is_reached(agrees)
@@ -155,11 +156,11 @@ impl Election {
     /// Returns whether the leader of a vote says itself that it leads, since others may still
     /// follow one that is gone. This server can lead only in its own round, and not with a gap in
     /// its history.
-    pub(super) fn can_lead(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
+    pub(super) fn can_lead(&self, tally: Tally, vote: &Vote) -> bool {
         if vote.leader == self.me {
             return self.round == vote.election_epoch && !self.candidate.has_gap;
         }
-        votes.get(&vote.leader).is_some_and(|own| own.state == PeerState::Leading)
+        self.records.vote(tally, vote.leader).is_some_and(|own| own.state == PeerState::Leading)
     }
 
     /// Returns whether a vote is better than the proposal.

@@ -78,11 +78,6 @@ impl Exclusions {
         !self.endangers_data(vote) && !has_transferred
     }
 
-    /// Returns whether a quorum for this vote may end the election.
-    pub(crate) fn may_win(&self, vote: &Vote) -> bool {
-        self.restored.as_ref().is_none_or(|restored| restored.allows(vote))
-    }
-
     fn endangers_data(&self, vote: &Vote) -> bool {
         self.lacks_commits(vote.leader, vote.zxid)
             || self.restored.as_ref().is_some_and(|restored| restored.conflicts_with(vote))
@@ -121,17 +116,10 @@ impl Exclusions {
         self.restored.is_some()
     }
 
-    /// Records the latest vote of a voter.
-    pub(crate) fn record_vote(&mut self, from: Sid, vote: &Vote) {
-        if let Some(restored) = &mut self.restored {
-            restored.record_vote(from, vote);
-        }
-    }
-
     /// If this server was restored from a backup, and waits because another member was not, returns
-    /// the obstacle that names that member.
-    pub(crate) fn restore_obstacle(&self) -> Option<Obstacle> {
-        self.restored.as_ref()?.obstacle()
+    /// the obstacle that names that member. `votes` has the last vote of each voter.
+    pub(super) fn restore_obstacle(&self, votes: impl Iterator<Item = Vote>) -> Option<Obstacle> {
+        self.restored.as_ref()?.obstacle(votes)
     }
 }
 

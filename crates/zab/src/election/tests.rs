@@ -1,4 +1,6 @@
+use super::records::Tally;
 use super::*;
+use crate::wire::notification::encode_notification;
 use PeerState::{Following, Leading, Looking, Observing};
 
 fn config(text: &str) -> Config {
@@ -764,8 +766,9 @@ fn a_configuration_in_a_vote_cannot_change_the_local_address() {
         let text = format!("{servers}\nversion=6");
         let message = encode_notification(state, Sid(leader), CANDIDATE.zxid, 1, 1, &text);
         election.receive(1000, Sid(2), &message).expect("a message");
-        let is_known =
-            election.received.contains_key(&Sid(2)) || election.decided_votes.contains_key(&Sid(2));
+        let is_known = [Tally::Round, Tally::Decided]
+            .iter()
+            .any(|tally| election.records.vote(*tally, Sid(2)).is_some());
         let offered = outputs(&mut election)
             .iter()
             .any(|output| matches!(output, ElectionOutput::NewerConfig { .. }));

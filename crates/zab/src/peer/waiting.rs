@@ -63,7 +63,7 @@ impl Peer {
     /// appears or changes, and clears it when it is gone.
     pub(super) fn report_restore(&mut self) {
         let election = if self.is_looking() { self.election.as_ref() } else { None };
-        match election.and_then(|election| election.exclusions.restore_obstacle()) {
+        match election.and_then(|election| election.restore_obstacle()) {
             Some(obstacle) if self.shared.diagnostics.obstacle == Some(obstacle) => {}
             Some(obstacle) => self.shared.report_obstacle(obstacle),
             None => {
@@ -84,7 +84,7 @@ impl Peer {
         }
 
         let obstacle = self.shared.lacking_commits(leader);
-        let is_waiting_for_restore = election.exclusions.restore_obstacle().is_some();
+        let is_waiting_for_restore = election.restore_obstacle().is_some();
         if self.shared.diagnostics.obstacle != Some(obstacle) && !is_waiting_for_restore {
             self.shared.report_obstacle(obstacle);
         }

@@ -5,12 +5,10 @@
 //! does not support an unrestored candidate with a lower zxid either, because the operator may be
 //! about to restore that one too. It waits.
 
-use crate::config::quorum::Sid;
 use crate::interface::waiting::Obstacle;
 use crate::wire::packet::epoch_of;
 use crate::wire::vote::{PeerState, Vote};
 use oxkeeper_proto::Zxid;
-use std::collections::BTreeMap;
 
 /// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
 pub(crate) const RESTORED_EPOCH: i64 = 0;
@@ -19,14 +17,11 @@ pub(crate) const RESTORED_EPOCH: i64 = 0;
 pub(super) struct RestoreGuard {
     /// The zxid to which this server was restored.
     last: Zxid,
-    /// Maps each voter whose latest vote is for an unrestored server with older data to that
-    /// server. The entry remains when the voter stops, since the unrestored data still exists.
-    conflicts: BTreeMap<Sid, Sid>,
 }
 
 impl RestoreGuard {
     pub(super) fn new(last: Zxid) -> Self {
-        Self { last, conflicts: BTreeMap::new() }
+        Self { last }
     }
 
     /// Returns whether a vote is for an unrestored server whose history ends before this one's.
@@ -40,22 +35,9 @@ impl RestoreGuard {
             && (vote.peer_epoch, zxid) < (epoch_of(self.last), self.last.0)
     }
 
-    pub(super) fn record_vote(&mut self, from: Sid, vote: &Vote) {
-        if self.conflicts_with(vote) {
-            self.conflicts.insert(from, vote.leader);
-        } else {
-            self.conflicts.remove(&from);
-        }
-    }
-
-    /// Returns whether a vote may win. A vote for a restored server may not win while a conflicting
-    /// unrestored server is known.
-    pub(super) fn allows(&self, vote: &Vote) -> bool {
-        vote.peer_epoch > RESTORED_EPOCH || self.conflicts.is_empty()
-    }
-
-    pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        let unrestored = *self.conflicts.values().next()?;
+    /// Names an unrestored server with older data, if one of these votes is for it.
+    pub(super) fn obstacle(&self, mut votes: impl Iterator<Item = Vote>) -> Option<Obstacle> {
+        let unrestored = votes.find(|vote| self.conflicts_with(vote))?.leader;
         Some(Obstacle::Restored { last: self.last, unrestored })
     }
 }
