@@ -1,5 +1,5 @@
 //! Connects the files of a server with its tree. [`Ledger`] owns a member's files and executes
-//! the core's disk steps, [`sync_learner`] sends a learner what it lacks,
+//! the core's disk steps, [`writer`] drives it, [`sync_learner`] sends a learner what it lacks,
 //! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the
 //! ensemble's configuration from the history.
 //!
@@ -25,6 +25,7 @@ mod running_tree;
 mod standalone;
 mod standing;
 mod stream;
+pub mod writer;
 
 pub use catch_up::{
     MAX_LOG_BYTES, SyncError, SyncOutcome, SyncResources, TakeSnapshot, sync_learner,

@@ -591,7 +591,10 @@ impl Cluster {
                 }
                 Ok(())
             }
-            97..99 => member.step_snapshot(&mut self.random),
+            97..99 => {
+                member.step_snapshot();
+                Ok(())
+            }
             _ => {
                 member.purge();
                 Ok(())
@@ -783,7 +786,7 @@ impl Cluster {
         let events = std::mem::take(&mut member.events);
         let steps = std::mem::take(&mut member.peer_steps);
         let serves = member.is_serving;
-        self.report[Counter::Snapshots] += std::mem::take(&mut member.snapshots);
+        self.report[Counter::Snapshots] += std::mem::take(&mut member.snapshots.finished);
         self.report[Counter::ReleasedTrees] += std::mem::take(&mut member.released_trees);
         self.report[Counter::DiffBatches] += std::mem::take(&mut member.diff_batches);
 

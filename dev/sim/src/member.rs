@@ -1,6 +1,7 @@
 //! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the
 //! work of its threads split into steps that the simulator calls in any order.
 
+mod log_thread;
 mod passwords;
 mod repair;
 
@@ -9,19 +10,19 @@ pub(crate) use passwords::{Release, TheftOutcome};
 use crate::config_files::ConfigFiles;
 use crate::mutants;
 use crate::overload::Overload;
-use crate::random::Random;
 use crate::reactors::{ConnectionEvent, Reactors};
 use crate::server_parts::{
-    self, Entry, ExitReason, MAX_LENGTH, MAX_UNRECORDED_BYTES, PRE_ALLOC_BYTES, Recovery,
-    SnapshotTask, core_options, schemes, tree_options,
+    self, ExitReason, MAX_LENGTH, PRE_ALLOC_BYTES, Recovery, Snapshots, Work, WriterState,
+    core_options, schemes, tree_options,
 };
 use crate::trace::trace;
 use crate::wrong_tree::corrected_digest;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
+use oxkeeper_ledger::writer::LogEntry;
 use oxkeeper_ledger::{
-    Ledger, LedgerOptions, Received, ReplayTarget, StepOutcome, accept_known_mismatch,
-    restore_proposed_config, write_config_znode,
+    Ledger, LedgerOptions, Received, ReplayTarget, accept_known_mismatch, restore_proposed_config,
+    write_config_znode,
 };
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{EpochStarts, KeyRecord, SessionId, Standing, Zxid};
@@ -34,7 +35,7 @@ use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::reload::State;
 use oxkeeper_replica::wire::request::Now;
-use oxkeeper_store::{AppendError, DiskRef, EpochError, LogOptions, OpenOptions, Store};
+use oxkeeper_store::{DiskRef, EpochError, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{ReapCursor, ShrinkCursor, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
@@ -43,9 +44,6 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 const RECORD_INTERVAL_MS: u64 = 10_000;
-/// The batches of a DIFF that can wait for a server's log before it stops reading from its leader.
-/// That takes 8 batches of large transactions, and about this many of the smallest.
-const MAX_QUEUED_BATCHES: usize = 32;
 
 /// The options that all members share.
 #[derive(Clone, Debug)]
@@ -116,15 +114,6 @@ impl MemberOptions {
     }
 }
 
-/// Work for the log thread.
-pub(crate) enum Work {
-    Append(Entry),
-    Step(DiskStep),
-    /// Record a configuration.
-    Config(ConfigStep),
-    SessionKey(KeyRecord),
-}
-
 /// An event for the cluster oracle.
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -181,11 +170,12 @@ pub(crate) struct Serving {
 pub(crate) struct Member {
     schemes: Arc<Schemes>,
     store: Arc<Mutex<Store>>,
-    ledger: Ledger,
+    writer: WriterState,
     tree: Tree,
     core: Core,
     reactors: Reactors,
-    work: VecDeque<Work>,
+    /// The time of the last input.
+    now: Now,
     commits: Vec<Commit>,
     /// Whether the core waits for the last applied zxid.
     catches_up: bool,
@@ -193,11 +183,15 @@ pub(crate) struct Member {
     digest_inputs: Vec<Input>,
     /// See [`MemberOptions::expects_mismatches`].
     pub expects_mismatches: bool,
-    snapshot: Option<SnapshotTask>,
+    pub snapshots: Snapshots,
     /// Containers and TTL nodes that are due.
     due: Vec<String>,
     shrinking: ShrinkCursor,
     received: Option<Received>,
+    /// The link to the leader that was dialled last.
+    leader_link: Option<LinkId>,
+    /// Why the last snapshot of a leader was refused.
+    refusal: Option<String>,
     /// The tree that the log thread is loading. The other threads see a placeholder meanwhile.
     loading: Option<(DiskStep, Box<Tree>)>,
     /// The epoch in LEADERINFO.
@@ -221,8 +215,6 @@ pub(crate) struct Member {
     pub keeps_clients: bool,
     /// Set when read-only mode begins, which a leader may end within the same step.
     pub has_begun_read_only: bool,
-    /// The number of snapshots finished since the process started.
-    pub snapshots: usize,
     /// Trees that were freed before a load, and batches that were applied before UPTODATE.
     pub released_trees: usize,
     pub diff_batches: usize,
@@ -344,22 +336,25 @@ impl Member {
             recovery.adopted = reactors.adopt(now, &tree, &mut core, state, recovery.tail.clone());
         }
 
+        let writer = server_parts::writer_state(ledger, true, &recovery, &tree, seed);
         let mut member = Self {
             reactors,
             schemes,
             store,
-            ledger,
+            writer,
             tree,
             core,
-            work: VecDeque::new(),
+            now,
             commits: Vec::new(),
             catches_up: false,
             digest_inputs: Vec::new(),
             expects_mismatches: options.expects_mismatches,
-            snapshot: None,
+            snapshots: Snapshots::new(seed),
             due: Vec::new(),
             shrinking: ShrinkCursor::FIRST,
             received: None,
+            leader_link: None,
+            refusal: None,
             loading: None,
             proposed_epoch: 0,
             was_truncated: false,
@@ -374,7 +369,6 @@ impl Member {
             ticked_base_ms: 0,
             keeps_clients: false,
             has_begun_read_only: false,
-            snapshots: 0,
             released_trees: 0,
             diff_batches: 0,
             repairs: repair::Repairs::default(),
@@ -446,18 +440,18 @@ impl Member {
 
     /// Returns whether the log thread is about to change files.
     pub(crate) fn is_disk_step_next(&self) -> bool {
-        let Some(Work::Step(step)) = self.work.front() else { return false };
+        let Some(step) = self.writer.next_step() else { return false };
         !matches!(step, DiskStep::Barrier(_) | DiskStep::Resume)
     }
 
     /// Returns whether the log thread is about to truncate the log.
     pub(crate) fn is_truncation_next(&self) -> bool {
-        matches!(self.work.front(), Some(Work::Step(DiskStep::Truncate(_))))
+        matches!(self.writer.next_step(), Some(DiskStep::Truncate(_)))
     }
 
     /// Returns whether the log thread has work.
     pub(crate) fn has_work(&self) -> bool {
-        !self.work.is_empty() || self.loading.is_some()
+        !self.writer.is_idle() || self.loading.is_some()
     }
 
     /// The reactors.
@@ -586,6 +580,7 @@ impl Member {
 
     /// Gives inputs to the core and executes its outputs.
     pub(crate) fn handle(&mut self, now: Now, inputs: Vec<Input>) {
+        self.now = now;
         let mut inputs = VecDeque::from(inputs);
         loop {
             for input in inputs.drain(..) {
@@ -683,232 +678,37 @@ impl Member {
         }
     }
 
-    /// Gives the log thread a turn. It also works off the batches of a DIFF that a server would not
-    /// have read yet. They would otherwise delay the ACK of NEWLEADER without bound.
-    ///
-    /// # Errors
-    /// The reason why the process exits.
-    pub(crate) fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
-        let is_barrier = |work: &&Work| matches!(work, Work::Step(DiskStep::Barrier(_)));
-        let batches = self.work.iter().filter(is_barrier).count();
-
-        // Each batch is a write and a barrier.
-        for _ in 0..=2 * batches.saturating_sub(MAX_QUEUED_BATCHES) {
-            self.run_log_work(now)?;
-
-            // The other threads must get to see the placeholder tree.
-            if self.loading.is_some() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Executes a batch of appends up to the next step, or a step.
-    fn run_log_work(&mut self, now: Now) -> Result<(), ExitReason> {
-        if let Some((step, tree)) = self.loading.take() {
-            self.replace_tree(now, step, *tree);
-            return Ok(());
-        }
-        if mutants::is_log_idle(&self.work, self.is_serving) {
-            return Ok(());
-        }
-
-        let mut entries = Vec::new();
-        while !matches!(self.work.front(), None | Some(Work::Step(_))) {
-            // A failure is logged and otherwise ignored, as in the server.
-            let written = match self.work.pop_front().expect("looked at just now") {
-                Work::Append(entry) => {
-                    entries.push(entry);
-                    continue;
-                }
-                Work::Config(ConfigStep::Propose(config)) => self.files.propose(&config),
-                Work::Config(ConfigStep::Activate(config)) => self.files.activate(&config),
-                Work::SessionKey(record) => {
-                    self.write_session_key(now, record);
-                    continue;
-                }
-                Work::Step(_) => unreachable!("no step, as seen just now"),
-            };
-            if let Err(failure) = written {
-                trace!("   {:?} cannot keep a configuration: {failure}", self.core.peer().me());
-            }
-        }
-
-        if !entries.is_empty() {
-            return if self.ledger.is_ignoring_appends() {
-                Ok(())
-            } else {
-                self.write(now, entries)
-            };
-        }
-
-        match self.work.pop_front() {
-            Some(Work::Step(step)) => self.step(now, step),
-            _ => Ok(()),
-        }
-    }
-
-    fn write(&mut self, now: Now, entries: Vec<Entry>) -> Result<(), ExitReason> {
-        let appended = match self.repairs.holds_writes {
-            true => Err(AppendError::NoFile(String::new())),
-            false => self.ledger.append(&entries),
-        };
-        match appended {
-            Ok(()) => {}
-            Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
-                // The batch is tried again when there is space. Nothing is acknowledged meanwhile.
-                for entry in entries.into_iter().rev() {
-                    self.work.push_front(Work::Append(entry));
-                }
-                return Ok(());
-            }
-            Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
-        }
-
-        let synced = self.ledger.sync().map_err(|error| ExitReason::Log(error.reason))?;
-        let through = synced.through.expect("something was appended");
-        debug_assert_eq!(Some(through), entries.last().map(|entry| entry.zxid));
-        if !self.ledger.is_staging() {
-            self.events.push(Event::Synced(through));
-        }
-
-        self.handle(
-            now,
-            vec![Input::Applied { through: self.tree.last_zxid() }, Input::LogSynced { through }],
-        );
-
-        self.lock().durable_end().record(MAX_UNRECORDED_BYTES);
-        if let Some(work) = self.ledger.log().preallocate() {
-            let _ = work.run();
-        }
-        Ok(())
-    }
-
-    fn step(&mut self, now: Now, step: DiskStep) -> Result<(), ExitReason> {
-        if let DiskStep::Barrier(step) = step {
-            let before = self.tree.last_zxid();
-            self.handle(now, vec![Input::Done { step }]);
-            self.diff_batches +=
-                usize::from(self.tree.last_zxid() > before && self.peer().role() != Role::Leading);
-            return Ok(());
-        }
-
-        self.repair_files();
-        if matches!(
-            step,
-            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
-        ) && let Some(snapshot) = self.snapshot.take()
-        {
-            snapshot.abandon(&mut self.tree);
-        }
-
-        let received =
-            if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
-        // Behind a refused truncation nothing is executed until the core resumes.
-        let is_skipped = self.ledger.is_ignoring_appends();
-        let mut is_released = false;
-        let mut release = || is_released = true;
-        match self.ledger.step(step, received, self.tree.last_zxid(), &mut release) {
-            Ok(StepOutcome::Unchanged) => {}
-            Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
-            Ok(StepOutcome::Replaced(tree)) if is_released => {
-                self.tree = self.tree.placeholder();
-                self.loading = Some((step, tree));
-                self.released_trees += 1;
-                self.assert_placeholder_is_unused();
-            }
-            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(now, step, *tree),
-            Ok(StepOutcome::Adopted { through, .. }) => self.tree.expect_digest_at(through, None),
-            Ok(StepOutcome::TruncateRefused) => {
-                self.events.push(Event::TruncateRefused);
-                self.handle(now, vec![Input::TruncateRefused]);
-            }
-            Ok(StepOutcome::Blocked(_)) => {
-                self.work.push_front(Work::Step(step));
-                self.handle(now, vec![Input::DiskBlocked]);
-                return Ok(());
-            }
-            Ok(StepOutcome::SnapshotRefused { reason, .. }) => return Err(ExitReason::Log(reason)),
-            Err(error) => return Err(ExitReason::Log(error.reason)),
-        }
-
-        if matches!(step, DiskStep::CommitEpoch(_)) && !is_skipped {
-            self.events.push(Event::EpochDurable);
-        }
-        Ok(())
-    }
-
-    fn replace_tree(&mut self, now: Now, step: DiskStep, tree: Tree) {
-        self.tree = tree;
-        if self.reconfig_enabled {
-            write_config_znode(
-                self.core.peer().me(),
-                &self.members,
-                false,
-                &mut self.tree,
-                now.wall_ms,
-            );
-        }
-
-        let zxid = self.tree.last_zxid();
-        let digest = corrected_digest(&self.tree);
-        self.events.push(match step {
-            DiskStep::InstallSnapshot(zxid) => Event::Installed(zxid, digest),
-            _ => Event::Rebuilt(zxid, digest),
-        });
-    }
-
     fn assert_placeholder_is_unused(&self) {
         if self.loading.is_none() {
             return;
         }
         assert!(self.tree.is_placeholder(), "a transaction is applied to the placeholder");
         assert!(!self.keeps_clients && !self.is_read_only(), "the placeholder is served");
-        assert!(self.snapshot.is_none(), "the placeholder is in a snapshot");
+        assert!(!self.snapshots.status().is_running, "the placeholder is in a snapshot");
         assert!(
             !self.peer().is_looking() && self.peer().role() != Role::Leading,
             "a member votes with the placeholder"
         );
     }
 
-    /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
-    ///
-    /// # Errors
-    /// The reason why the process exits. A failed snapshot is not fatal.
-    pub(crate) fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
-        let Some(current) = &mut self.snapshot else {
-            // A member that does not serve may have uncommitted transactions in its tree.
-            if !self.is_serving {
-                return Ok(());
-            }
-            self.ledger.log().roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
-            let store = self.store.lock().expect("one thread");
-            self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &store, random));
-            return Ok(());
-        };
-
-        if current.write_chunk(&self.tree) {
-            let mut store = self.store.lock().expect("one thread");
-            let finished =
-                self.snapshot.take().expect("checked").finish(&mut self.tree, &mut store);
-            drop(store);
-            self.record_last_commit();
-            self.snapshots += usize::from(finished);
+    /// Writes a piece of the running snapshot. Without one it begins a snapshot, as for an operator
+    /// or a new leader.
+    pub(crate) fn step_snapshot(&mut self) {
+        // A member that does not serve may have uncommitted transactions in its tree.
+        if self.is_serving && self.snapshots.begin(&mut self.tree, &self.store) {
+            return;
         }
-        Ok(())
+        if self.snapshots.write_chunk(&mut self.tree, &self.store) {
+            self.record_last_commit();
+        }
     }
 
     /// Writes a whole snapshot, which also records the last committed transaction.
-    ///
-    /// # Errors
-    /// As [`Member::step_snapshot`].
-    pub(crate) fn take_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
-        self.step_snapshot(random)?;
-        while self.snapshot.is_some() {
-            self.step_snapshot(random)?;
+    pub(crate) fn take_snapshot(&mut self) {
+        self.step_snapshot();
+        while self.snapshots.status().is_running {
+            self.step_snapshot();
         }
-        Ok(())
     }
 
     /// Serialises the tree for a learner.
@@ -972,7 +772,7 @@ impl Effects for Member {
 
     fn append(&mut self, zxid: Zxid, payload: Bytes) {
         self.events.push(Event::Appended(zxid, payload.clone()));
-        self.work.push_back(Work::Append(Entry { zxid, payload }));
+        self.writer.queue.push_back(Work::Append(LogEntry { zxid, payload, queued: self.now }));
     }
 
     fn disk_step(&mut self, step: DiskStep) {
@@ -985,7 +785,7 @@ impl Effects for Member {
             DiskStep::CommitEpoch(_) => self.events.push(Event::EpochCommitted),
             _ => {}
         }
-        mutants::enqueue(&mut self.work, step);
+        mutants::enqueue(&mut self.writer.queue, step);
     }
 
     fn peer_step(&mut self, step: PeerStep) {
@@ -996,6 +796,9 @@ impl Effects for Member {
         {
             self.events.push(Event::Promised(self.proposed_epoch));
         }
+        if let PeerStep::Dial { link, is_probe: false, .. } = step {
+            self.leader_link = Some(link);
+        }
         self.peer_steps.push(step);
     }
 
@@ -1004,13 +807,13 @@ impl Effects for Member {
             ConfigStep::Propose(config) => self.last_seen = Some((**config).clone()),
             ConfigStep::Activate(config) => self.members = (**config).clone(),
         }
-        self.work.push_back(Work::Config(step));
+        self.writer.queue.push_back(Work::Config(step));
     }
 
     fn save_session_key(&mut self, record: KeyRecord) {
         trace!("   {:?} takes {record:?}", self.core.peer().me());
         self.events.push(Event::KeyChanged(record));
-        self.work.push_back(Work::SessionKey(record));
+        self.writer.queue.push_back(Work::SessionKey(record));
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {
@@ -1026,7 +829,7 @@ impl Effects for Member {
         self.keeps_clients = matches!(service, Service::Full { .. } | Service::Kept);
         self.has_begun_read_only |= service == Service::ReadOnly;
         if !self.is_serving {
-            mutants::end_role(&mut self.work, was_serving);
+            mutants::end_role(&mut self.writer.queue, was_serving);
         }
 
         // Everything that was committed before must be in the tree before a client is served.

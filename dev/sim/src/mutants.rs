@@ -1,7 +1,7 @@
 //! Mutants that reorder a member's disk steps or drop disk operations. All others are uses of
 //! `mutant!` in the product; see `docs/internals/testing.md`.
 
-use crate::member::Work;
+use crate::server_parts::Work;
 use oxkeeper_proto::{Mutant, mutant};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Entry, FileId, Lock, OpenMode};

@@ -5,14 +5,15 @@
 //! before the next input, an inbox is handled before a frame is read, and everything that the log
 //! thread does between two waits for the disk is one step.
 
-use crate::random::Random;
 use crate::reactors::{ConnectionEvent, Reactors};
 use crate::server_parts::{
-    self, Entry, ExitReason, MAX_LENGTH, MAX_UNRECORDED_BYTES, PRE_ALLOC_BYTES, Recovery,
-    SnapshotTask, core_options, schemes,
+    self, ExitReason, MAX_LENGTH, MAX_UNRECORDED_BYTES, PRE_ALLOC_BYTES, Recovery, Snapshots,
+    WriterState, core_options, schemes, tree_options,
 };
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
+use oxkeeper_ledger::writer::{DurableBatch, Halt, LogEntry, SnapshotStatus, Writer};
+use oxkeeper_ledger::{Ledger, LedgerError, LedgerOptions};
 use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, Input, SliceLimits};
@@ -22,10 +23,12 @@ use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::ZeroAhead;
-use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store, TxnLog};
+use oxkeeper_store::{DiskRef, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ConfigStep, DiskStep, PeerStep};
-use std::sync::Arc;
+use std::convert::Infallible;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex};
 
 const TICK_MS: u64 = 500;
 const RESERVE_BYTES: u64 = 16 << 10;
@@ -41,20 +44,19 @@ pub(crate) enum Event {
 /// A running server.
 pub(crate) struct Process {
     schemes: Arc<Schemes>,
-    store: Store,
-    log: TxnLog,
+    store: Arc<Mutex<Store>>,
+    writer: WriterState,
     tree: Tree,
     core: Core,
     reactors: Reactors,
-    waiting: Vec<Entry>,
+    waiting: Vec<LogEntry>,
     commits: Commits,
     slices: SliceLimits,
-    applied: Zxid,
-    snapshot: Option<SnapshotTask>,
+    /// The time of the last input or turn of the log thread.
+    now: Now,
+    pub snapshots: Snapshots,
     zeros: Option<ZeroAhead>,
     pub events: Vec<Event>,
-    /// The number of snapshots finished since the process started.
-    pub snapshots: usize,
 }
 
 impl Process {
@@ -66,18 +68,20 @@ impl Process {
         disk: &DiskRef,
         now: Now,
         slices: SliceLimits,
+        seed: u64,
     ) -> Result<(Self, Recovery), ExitReason> {
         let (store, tree, start) = server_parts::open(disk, &OpenOptions::default())?;
 
-        let log_options = LogOptions {
+        let log = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
             size_limit_bytes: None,
             force_sync: true,
             reserve_bytes: RESERVE_BYTES,
         };
-        let mut log =
-            store.txn_log(log_options).map_err(|error| ExitReason::Recovery(error.to_string()))?;
-        let _ = log.create_reserve();
+        let store = Arc::new(Mutex::new(store));
+        let mut ledger = Ledger::new(store.clone(), LedgerOptions { tree: tree_options(), log })
+            .map_err(|error| ExitReason::Recovery(error.to_string()))?;
+        let _ = ledger.log().create_reserve();
 
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
@@ -93,17 +97,16 @@ impl Process {
             reactors,
             schemes,
             store,
-            log,
-            applied: Zxid::ZERO,
+            writer: server_parts::writer_state(ledger, false, &start, &tree, seed),
+            now,
             tree,
             core,
             waiting: Vec::new(),
             commits: Commits::default(),
             slices,
-            snapshot: None,
+            snapshots: Snapshots::new(seed),
             zeros: None,
             events: Vec::new(),
-            snapshots: 0,
         };
         Ok((process, start))
     }
@@ -160,6 +163,7 @@ impl Process {
     }
 
     fn handle(&mut self, now: Now, inputs: Vec<Input>) {
+        self.now = now;
         for input in inputs {
             self.core.handle(now, &self.tree, input);
         }
@@ -189,42 +193,29 @@ impl Process {
     /// # Errors
     /// The reason why the process exits.
     pub(crate) fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
-        if self.waiting.is_empty() {
-            return Ok(());
-        }
-
-        let entries = std::mem::take(&mut self.waiting);
-        match self.log.append(&entries) {
+        self.now = now;
+        self.writer.batch = std::mem::take(&mut self.waiting);
+        match self.write_batch() {
             Ok(()) => {}
-            Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
-                let from = entries[0].zxid;
+            Err(Halt::NoSpace | Halt::NoFile(_)) => {
+                let from = self.writer.batch[0].zxid;
                 self.events.push(Event::Refused(from));
-                self.handle(
-                    now,
-                    vec![Input::Applied { through: self.applied }, Input::LogRefused { from }],
-                );
-                return Ok(());
+                let through = self.tree.last_zxid();
+                self.handle(now, vec![Input::Applied { through }, Input::LogRefused { from }]);
             }
-            Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
+            Err(Halt::LogFailed(reason)) => return Err(ExitReason::Log(reason)),
+            Err(halt) => unreachable!("a standalone server has no steps: {halt:?}"),
         }
-
-        let synced = self.log.sync().map_err(|error| ExitReason::Log(error.0))?;
-        let through = synced.through.expect("something was appended");
-        self.handle(
-            now,
-            vec![Input::Applied { through: self.applied }, Input::LogSynced { through }],
-        );
-        self.applied = through;
 
         if self.zeros.is_none() {
-            self.zeros = self.log.preallocate();
+            self.zeros = self.writer.preallocation();
         }
         Ok(())
     }
 
     /// Does the work of the thread that preallocates log space.
     pub(crate) fn preallocate_log(&mut self) {
-        self.store.durable_end().record(MAX_UNRECORDED_BYTES);
+        self.store.lock().expect("one thread").durable_end().record(MAX_UNRECORDED_BYTES);
         if let Some(work) = self.zeros.take() {
             // Like the server, ignores a failure.
             let _ = work.run();
@@ -236,28 +227,16 @@ impl Process {
         self.handle(now, vec![Input::DiskSpaceAvailable]);
     }
 
-    /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
-    ///
-    /// # Errors
-    /// The reason why the process exits. A failed snapshot is not fatal.
-    pub(crate) fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
-        let Some(current) = &mut self.snapshot else {
-            self.log.roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
-            self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &self.store, random));
-            return Ok(());
-        };
-
-        if current.write_chunk(&self.tree) {
-            let finished =
-                self.snapshot.take().expect("checked").finish(&mut self.tree, &mut self.store);
-            self.snapshots += usize::from(finished);
+    /// Writes a piece of the running snapshot. Without one it begins a snapshot, as for an operator.
+    pub(crate) fn step_snapshot(&mut self) {
+        if !self.snapshots.begin(&mut self.tree, &self.store) {
+            self.snapshots.write_chunk(&mut self.tree, &self.store);
         }
-        Ok(())
     }
 
     /// Removes old snapshots and logs.
     pub(crate) fn purge(&mut self) {
-        let _ = self.store.purge(3);
+        let _ = self.store.lock().expect("one thread").purge(3);
     }
 
     /// Stops the server: logs everything that waits, and closes the log.
@@ -266,7 +245,49 @@ impl Process {
     /// Those of [`Process::run_log_thread`].
     pub(crate) fn close(mut self, now: Now) -> Result<(), ExitReason> {
         self.run_log_thread(now)?;
-        self.log.close().map_err(|error| ExitReason::Log(error.0))
+        self.writer.ledger.close().map_err(|error| ExitReason::Log(error.reason))
+    }
+}
+
+impl Writer for Process {
+    type Pause = Infallible;
+
+    fn state(&mut self) -> &mut WriterState {
+        &mut self.writer
+    }
+
+    fn tree(&self) -> impl Deref<Target = Tree> {
+        &self.tree
+    }
+
+    fn is_serving(&self) -> bool {
+        true
+    }
+
+    fn prepare_append(&mut self) -> bool {
+        true
+    }
+
+    fn sync(&mut self) -> Result<DurableBatch, LedgerError> {
+        server_parts::sync(&mut self.writer)
+    }
+
+    fn handle_synced(&mut self, inputs: impl Iterator<Item = Input>) {
+        self.handle(self.now, inputs.collect());
+    }
+
+    fn snapshot_status(&self) -> SnapshotStatus {
+        self.snapshots.status()
+    }
+
+    fn begin_snapshot(&mut self, _: bool) -> bool {
+        self.snapshots.begin(&mut self.tree, &self.store)
+    }
+
+    fn hurry_snapshot(&mut self) {}
+
+    fn has_room_to_postpone(&self, _: u64) -> bool {
+        true
     }
 }
 
@@ -277,7 +298,7 @@ impl Effects for Process {
 
     fn append(&mut self, zxid: Zxid, payload: Bytes) {
         self.events.push(Event::Proposed(zxid, payload.clone()));
-        self.waiting.push(Entry { zxid, payload });
+        self.waiting.push(LogEntry { zxid, payload, queued: self.now });
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {

@@ -5,8 +5,10 @@ use crate::layout;
 use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
+use oxkeeper_ledger::writer::{self, DurableBatch, ReplayStats, ScheduleOptions, SnapshotStatus};
 use oxkeeper_ledger::{
-    ReplayOutcome, ReplayTarget, replay_to, set_snapshot_zxid, write_tree_snapshot,
+    Ledger, LedgerError, ReplayOutcome, ReplayTarget, replay_to, set_snapshot_zxid,
+    write_tree_snapshot,
 };
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::{KeyRecord, SessionKey, Zxid};
@@ -20,8 +22,9 @@ use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store, session_key};
 use oxkeeper_tree::{Tree, TreeOptions, View};
 use oxkeeper_zab::{SessionKeyOptions, Tail};
+use std::convert::Infallible;
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 pub(crate) const MAX_LENGTH: i32 = 1 << 20;
 /// Logs are short, since the disk is in memory.
@@ -31,17 +34,9 @@ pub(crate) const PRE_ALLOC_BYTES: i64 = 32 << 10;
 /// and unproven logs.
 pub(crate) const MAX_UNRECORDED_BYTES: u64 = 1000;
 
-/// A transaction for the log.
-pub(crate) struct Entry {
-    pub zxid: Zxid,
-    pub payload: Bytes,
-}
-
-impl AsRef<[u8]> for Entry {
-    fn as_ref(&self) -> &[u8] {
-        &self.payload
-    }
-}
+/// A reload pauses the log thread between two turns, so its queue holds no pauses.
+pub(crate) type Work = writer::Work<Infallible>;
+pub(crate) type WriterState = writer::WriterState<Infallible>;
 
 /// The reason why a process has exited.
 #[derive(Debug)]
@@ -262,48 +257,110 @@ pub(crate) fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
     }
 }
 
+/// Returns the state of the transaction writer. The seed draws its options, so that the few
+/// transactions of a run reach every rule of the snapshot schedule.
+pub(crate) fn writer_state(
+    ledger: Ledger,
+    is_member: bool,
+    recovery: &Recovery,
+    tree: &Tree,
+    seed: u64,
+) -> WriterState {
+    let mut random = Random::new(seed ^ 0x05c4_ed01);
+    let options = ScheduleOptions {
+        snap_count: 4 + random.below(56) as u32,
+        size_limit_bytes: random.one_in(4).then(|| 500 + random.below(4000)),
+        min_postponed_bytes: random.one_in(4).then_some(0),
+        compression: Compression::None,
+        needs_rollback_snapshot: random.one_in(8),
+        seed: random.bits(),
+    };
+    let replayed = ReplayStats {
+        txns: recovery.records.len() as u64,
+        bytes: recovery.records.iter().map(|(_, payload)| payload.len() as u64).sum(),
+        ..ReplayStats::default()
+    };
+    WriterState::new(ledger, is_member, options, replayed, tree)
+}
+
+/// Fsyncs the batch, which takes no time.
+///
+/// # Errors
+/// When the disk fails.
+pub(crate) fn sync(writer: &mut WriterState) -> Result<DurableBatch, LedgerError> {
+    let through = writer.ledger.sync()?.through.expect("something was appended");
+    assert_eq!(Some(through), writer.batch.last().map(|entry| entry.zxid));
+    Ok(DurableBatch { through, fsync_ms: 0 })
+}
+
+/// The thread that writes snapshots.
+pub(crate) struct Snapshots {
+    running: Option<SnapshotTask>,
+    has_failed: bool,
+    random: Random,
+    /// The number of snapshots finished since the process started.
+    pub finished: usize,
+}
+
 /// A snapshot in progress.
-pub(crate) struct SnapshotTask {
+struct SnapshotTask {
     view: View,
     zxid: Zxid,
     digest: u64,
+    /// `None` once a write has failed.
     writer: Option<SnapshotWriter>,
 }
 
-impl SnapshotTask {
-    /// Begins a snapshot of the tree.
-    pub(crate) fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
+impl Snapshots {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { running: None, has_failed: false, random: Random::new(seed), finished: 0 }
+    }
+
+    pub(crate) fn status(&self) -> SnapshotStatus {
+        SnapshotStatus { is_running: self.running.is_some(), has_failed: self.has_failed }
+    }
+
+    /// Begins a snapshot of the tree. Returns false if one is running.
+    pub(crate) fn begin(&mut self, tree: &mut Tree, store: &Mutex<Store>) -> bool {
+        if self.running.is_some() {
+            return false;
+        }
+
         let zxid = tree.last_zxid();
         let digest = tree.digest();
-        let view = tree.begin_view();
-        let compression =
-            [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];
-        Self { view, zxid, digest, writer: store.snapshot_writer(zxid, compression).ok() }
-    }
-
-    /// Writes a piece. Returns whether it was the last one, or could not be written.
-    pub(crate) fn write_chunk(&mut self, tree: &Tree) -> bool {
-        let mut chunk = Vec::new();
-        let done = self.view.next_chunk(tree, &mut chunk, 1024);
-        if self.writer.as_mut().is_some_and(|writer| writer.write_all(&chunk).is_err()) {
-            self.writer = None;
-        }
-        done || self.writer.is_none()
-    }
-
-    /// Releases the tree and finishes the file. Returns whether there is one.
-    pub(crate) fn finish(self, tree: &mut Tree, store: &mut Store) -> bool {
-        let Self { view, zxid, digest, writer } = self;
-        tree.end_view(view);
-        let Some(Ok(file)) = writer.map(|writer| writer.finish(end(zxid, digest))) else {
-            return false;
-        };
-        store.mark_verified(&file);
+        let compressions = [Compression::None, Compression::Gz, Compression::Snappy];
+        let compression = compressions[self.random.below(3) as usize];
+        let writer = store.lock().expect("one thread").snapshot_writer(zxid, compression).ok();
+        self.running = Some(SnapshotTask { view: tree.begin_view(), zxid, digest, writer });
         true
     }
 
-    /// Releases the tree and drops the file.
-    pub(crate) fn abandon(self, tree: &mut Tree) {
-        tree.end_view(self.view);
+    /// Writes a piece of the running snapshot. Returns whether the snapshot has ended with it.
+    pub(crate) fn write_chunk(&mut self, tree: &mut Tree, store: &Mutex<Store>) -> bool {
+        let Some(mut task) = self.running.take() else { return false };
+        let mut chunk = Vec::new();
+        let is_last = task.view.next_chunk(tree, &mut chunk, 1024);
+        task.writer.take_if(|writer| writer.write_all(&chunk).is_err());
+        if !is_last && task.writer.is_some() {
+            self.running = Some(task);
+            return false;
+        }
+
+        tree.end_view(task.view);
+        let file = task.writer.and_then(|writer| writer.finish(end(task.zxid, task.digest)).ok());
+        self.has_failed = file.is_none();
+        if let Some(file) = file {
+            store.lock().expect("one thread").mark_verified(&file);
+            self.finished += 1;
+        }
+        true
+    }
+
+    /// Releases the tree and drops the file of the running snapshot.
+    pub(crate) fn cancel(&mut self, tree: &mut Tree) {
+        if let Some(task) = self.running.take() {
+            tree.end_view(task.view);
+            self.has_failed = true;
+        }
     }
 }

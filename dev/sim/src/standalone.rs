@@ -256,7 +256,7 @@ impl Standalone {
     fn start(&mut self) -> bool {
         for _ in 0..MAX_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
-            match Process::start(&disk, self.now, draw_slices(self.seed)) {
+            match Process::start(&disk, self.now, draw_slices(self.seed), self.random.bits()) {
                 Ok((mut process, start)) => {
                     let incarnation = self.report.starts as u64;
                     process.set_keeper_extensions(
@@ -328,7 +328,10 @@ impl Standalone {
                 process.preallocate_log();
                 Ok(())
             }
-            88..98 => process.step_snapshot(&mut self.random),
+            88..98 => {
+                process.step_snapshot();
+                Ok(())
+            }
             98 => {
                 process.purge();
                 Ok(())
@@ -477,8 +480,10 @@ impl Standalone {
             }
         }
 
-        self.report.snapshots +=
-            self.process.as_mut().map_or(0, |process| std::mem::take(&mut process.snapshots));
+        self.report.snapshots += self
+            .process
+            .as_mut()
+            .map_or(0, |process| std::mem::take(&mut process.snapshots.finished));
     }
 
     fn check_client_event(&mut self, client_event: ClientEvent) {

@@ -1,12 +1,13 @@
 //! Takes a snapshot soon after this server has become the leader. ZooKeeper's leader takes one
 //! before it serves, and procedures that copy only its newest snapshot and log rely on that.
 
-use crate::disk::snapshots::{MIN_LOG_SPACE_BYTES, SnapshotRequests, estimate_snapshot_bytes};
+use crate::disk::snapshots::{MIN_LOG_SPACE_BYTES, SnapshotRequests};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::observation::health::is_disk_low_after_writing;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_kernel::resources;
+use oxkeeper_ledger::writer::estimate_snapshot_bytes;
 
 /// How long the server leads first, so that the snapshot does not slow down the failover, and a
 /// series of elections causes only one.

@@ -6,12 +6,11 @@
 //! uploaded snapshot, and then starts a new server instance in the same process.
 
 use crate::disk::locks::LockingDisk;
-use crate::disk::snapshots::estimate_snapshot_bytes;
-use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::clock::BusyInstant;
 use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
+use oxkeeper_ledger::writer::{ReplayStats, estimate_snapshot_bytes};
 use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget, accept_known_mismatch};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};

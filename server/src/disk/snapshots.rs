@@ -36,13 +36,6 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_PAUSE_FACTOR: u64 = 10;
 /// The free space that a retry, or a new leader's snapshot, leaves for the transaction log.
 pub(super) const MIN_LOG_SPACE_BYTES: u64 = 4 << 20;
-/// The bytes of a znode in a snapshot, apart from its path and data.
-const ZNODE_OVERHEAD_BYTES: u64 = 76;
-
-/// Estimates the size of an uncompressed snapshot, without walking the tree.
-pub(super) fn estimate_snapshot_bytes(tree: &Tree) -> u64 {
-    tree.approximate_data_size().unsigned_abs() + tree.node_count() as u64 * ZNODE_OVERHEAD_BYTES
-}
 
 /// The zxid and the path of a snapshot.
 pub(crate) type WrittenSnapshot = (Zxid, PathBuf);

@@ -1,67 +1,39 @@
-//! The thread that writes the transaction log, like ZooKeeper's `SyncRequestProcessor`.
+//! The thread that writes the transaction log. No other thread writes it.
 //!
-//! It appends all queued transactions, fsyncs once per batch (group commit), and reports them as
-//! durable. It also triggers snapshots, and performs the disk operations of a role change, such as
-//! truncation, in order with the appends. No other thread writes the log.
+//! `oxkeeper_ledger::writer` has the logic. This module adds what the simulator lacks: sleeping,
+//! timing, metrics, and the other threads.
 
 mod pausing;
+mod postponing;
 mod role_changes;
-mod rollback;
-mod snapshot_schedule;
 mod waiting;
 
 pub(crate) use pausing::PausedWriter;
-pub(crate) use snapshot_schedule::postponed_snapshot_bytes;
+pub(crate) use postponing::{postponed_snapshot_bytes, schedule_options};
 
-use self::snapshot_schedule::SnapshotSchedule;
-use self::waiting::{AppendOutcome, Stopped};
-use crate::disk::session_key;
-use crate::disk::snapshots::{SnapshotRequests, estimate_snapshot_bytes};
+use self::waiting::Stopped;
+use crate::disk::snapshots::{Need, SnapshotRequests, StartOutcome};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::log_work::record_proposals;
-use crate::dispatch::log_work::{LogEntry, LogWork};
+use crate::dispatch::log_work::{LogWork, Pause, record_proposals};
 use crate::system::clock;
 use log::{error, info, warn};
 use oxkeeper_config::dynamic::DynamicFiles;
-use oxkeeper_ledger::Ledger;
+use oxkeeper_ledger::LedgerError;
+use oxkeeper_ledger::writer::{
+    DurableBatch, LogEntry, QueueWriter, SnapshotStatus, Writer, WriterState,
+};
 use oxkeeper_monitor::metrics::{Batch, Counter, LifetimeCounter, Recorder, Stage, Summary};
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::wire::request::Now;
-use oxkeeper_store::store::ReplaySize;
 use oxkeeper_store::txn_log::ZeroAhead;
-use oxkeeper_zab::ConfigStep;
+use oxkeeper_tree::Tree;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
-
-/// A standalone server reports its applied zxid to the core only once per this many transactions.
-/// The core tracks the changes of a transaction until that report, and tracking them a little
-/// longer is cheaper than a report for each batch.
-const APPLIED_REPORT_INTERVAL_TXNS: i64 = 16;
-
-/// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
-/// that restarts often would never take one, and would replay more each time.
-#[derive(Clone, Copy, Default)]
-pub struct ReplayStats {
-    pub txns: u64,
-    pub bytes: u64,
-    /// The estimated size of the snapshot on which they were replayed, before compression.
-    pub snapshot_bytes: Option<u64>,
-    /// The number of log files that were read.
-    pub logs: usize,
-    /// After the replay, the tree's digest did not match the digest that was logged with the last
-    /// transaction.
-    pub has_diverged: bool,
-}
-
-impl From<ReplayStats> for ReplaySize {
-    fn from(ReplayStats { txns, bytes, .. }: ReplayStats) -> Self {
-        Self { txns, bytes, covered_bytes: 0 }
-    }
-}
 
 /// Records how long each entry has waited since it was queued.
 fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], now_ms: u64) {
@@ -75,18 +47,20 @@ fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], n
 /// The state of the transaction log thread.
 pub(crate) struct TransactionWriter {
     pub dispatcher: Arc<Dispatcher>,
-    pub ledger: Ledger,
+    pub state: WriterState<Box<Pause>>,
     pub wakeup: Arc<Wakeup>,
     pub recorder: Recorder,
     pub snapshots: SnapshotRequests,
     /// Sends preallocation jobs to [`preallocate`].
     pub preallocations: SyncSender<ZeroAhead>,
-    /// Seeds the random choice of the transaction count and log size at which the next snapshot is
-    /// taken.
-    pub seed: u64,
-    pub replayed: ReplayStats,
     /// The files in which an ensemble member stores its dynamic configuration.
     pub dynamic_files: Option<DynamicFiles>,
+    /// The pause that follows the work taken from the queue.
+    pub pause: Option<Box<Pause>>,
+    /// When the last append began, in microseconds.
+    pub append_began_us: u64,
+    /// When the last fsync ended.
+    pub synced_at: Now,
 }
 
 impl TransactionWriter {
@@ -97,7 +71,7 @@ impl TransactionWriter {
                 "Shutting down while the disk is not writable: queued transactions are not logged"
             );
         }
-        match self.ledger.close() {
+        match self.state.ledger.close() {
             Ok(()) => info!("Closed the transaction log"),
             Err(failure) => exit_fatally(&failure.reason),
         }
@@ -105,12 +79,10 @@ impl TransactionWriter {
 
     fn process_queue(&mut self) -> Result<(), Stopped> {
         let dispatcher = self.dispatcher.clone();
-        let mut schedule = self.first_snapshot_schedule();
         let mut work: Vec<LogWork> = Vec::new();
-        let mut entries: Vec<LogEntry> = Vec::new();
         // The reserve file holds disk space that a repair can free. The server also works without
         // it.
-        let _ = self.ledger.log().create_reserve();
+        let _ = self.state.ledger.log().create_reserve();
 
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
@@ -127,95 +99,35 @@ impl TransactionWriter {
                 return Ok(());
             }
 
-            let mut bytes = 0;
-            let mut pause = None;
-            for work in work.drain(..) {
-                match work {
-                    LogWork::Append(entry) => {
-                        bytes += entry.payload.len();
-                        entries.push(entry);
-                    }
-                    LogWork::Config(step) => self.store_config(&step),
-                    LogWork::SessionKey(record) => {
-                        if session_key::save(&dispatcher.services, &record) {
-                            dispatcher.handle(clock::now(), [Input::SessionKeySaved(record)]);
-                        }
-                    }
-                    LogWork::Pause(wanted) => pause = Some(wanted),
-                    LogWork::Step(step) => {
-                        self.write_batch(&mut entries, &mut schedule)?;
-                        self.step(step)?;
-                        // The step may have installed the leader's snapshot.
-                        schedule.record_tree_size(estimate_snapshot_bytes(&dispatcher.tree()));
-                    }
+            let appended_bytes = |work: &[LogWork]| {
+                work.iter().filter_map(LogWork::entry).map(|entry| entry.payload.len()).sum()
+            };
+            let bytes = if dispatcher.links.is_some() { appended_bytes(&work) } else { 0 };
+
+            // Both conversions keep the allocation.
+            self.state.queue = work.into();
+            while !self.state.is_idle() {
+                if let Err(halt) = self.execute_next() {
+                    self.recover(halt)?;
                 }
             }
-            self.write_batch(&mut entries, &mut schedule)?;
+            work = std::mem::take(&mut self.state.queue).into();
 
             // Subtract the written bytes once per batch. While `unwritten_bytes` is high, a learner
             // stops reading from its leader.
-            if bytes > 0 && dispatcher.links.is_some() {
+            if bytes > 0 {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
 
-            if let Some(pause) = pause {
-                self.pause(&pause, &mut work, &mut schedule);
+            if let Some(pause) = self.pause.take() {
+                self.pause(&pause, &mut work);
             }
-            if let Some(work) = self.ledger.log().preallocate_for(schedule.txns_left()) {
+            if let Some(work) = self.state.preallocation() {
                 // If the preallocation thread is busy, the job is dropped. The writer then extends
                 // the log file itself, which is slower.
                 let _ = self.preallocations.try_send(work);
             }
         }
-    }
-
-    /// Appends these transactions, fsyncs once, and reports them as durable.
-    fn write_batch(
-        &mut self,
-        entries: &mut Vec<LogEntry>,
-        schedule: &mut SnapshotSchedule,
-    ) -> Result<(), Stopped> {
-        if entries.is_empty() || self.ledger.is_ignoring_appends() {
-            entries.clear();
-            return Ok(());
-        }
-
-        let dispatcher = self.dispatcher.clone();
-        let taken_us = clock::now_us();
-        if self.append(entries)? == AppendOutcome::Refused {
-            entries.clear();
-            return Ok(());
-        }
-
-        let written_us = clock::now_us();
-        let (through, synced_us) = self.sync(written_us);
-        let now = clock::advance_to(entries[0].queued, synced_us / 1000);
-        self.record_batch(entries, [taken_us, written_us, synced_us]);
-        let is_member = dispatcher.links.is_some();
-        if is_member {
-            self.record_acknowledgement(entries, through, now);
-        }
-
-        // An ensemble member reports its applied zxid with every batch, because other threads also
-        // apply transactions, whenever a quorum has acknowledged them. A standalone server reports
-        // it only if this batch contains a zxid that is a multiple of the interval.
-        let reports_applied =
-            is_member || through.0.rem_euclid(APPLIED_REPORT_INTERVAL_TXNS) < entries.len() as i64;
-        let applied =
-            reports_applied.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
-        let duration_ms = synced_us.saturating_sub(written_us) / 1000;
-        let fsync_timed = is_member.then_some(Input::FsyncTimed { duration_ms });
-        dispatcher.handle(
-            now,
-            [applied, fsync_timed, Some(Input::LogSynced { through })].into_iter().flatten(),
-        );
-
-        schedule.rollback.record_written(entries[0].zxid);
-        for entry in entries.drain(..) {
-            schedule.record(&entry);
-        }
-        self.snapshot_if_due(schedule);
-        Ok(())
     }
 
     /// Records when these transactions were taken from the queue, written and durable.
@@ -265,13 +177,10 @@ impl TransactionWriter {
     }
 
     /// Fsyncs the log. Returns the last durable zxid and the completion time in microseconds.
-    fn sync(&mut self, start_us: u64) -> (Zxid, u64) {
+    fn timed_sync(&mut self, start_us: u64) -> Result<(Zxid, u64), LedgerError> {
         let services = &self.dispatcher.services;
         services.health.fsync_started(start_us / 1000);
-        let synced = match self.ledger.sync() {
-            Ok(synced) => synced,
-            Err(failure) => exit_fatally(&failure.reason),
-        };
+        let synced = self.state.ledger.sync()?;
         let ended_us = clock::now_us();
 
         let sync_us = ended_us.saturating_sub(start_us);
@@ -293,23 +202,65 @@ impl TransactionWriter {
         if slow_request_ms.is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms)) {
             services.slow_sync.record(ended_us / 1000, sync_ms);
         }
-        (synced.through.expect("transactions were appended before"), ended_us)
+        Ok((synced.through.expect("transactions were appended before"), ended_us))
+    }
+}
+
+impl Writer for TransactionWriter {
+    type Pause = Box<Pause>;
+
+    fn state(&mut self) -> &mut WriterState<Box<Pause>> {
+        &mut self.state
     }
 
-    /// Persists a dynamic configuration. As in ZooKeeper, a failure is not fatal: the other servers
-    /// still have it.
-    fn store_config(&mut self, step: &ConfigStep) {
-        let Some(files) = &mut self.dynamic_files else { return };
-        let stored = match step {
-            ConfigStep::Propose(config) => files.propose(config),
-            ConfigStep::Activate(config) => files.activate(config),
-        };
-        if let Err(error) = stored {
-            error!(
-                "Cannot save the dynamic configuration next to zoo.cfg: {error}. After a restart, \
-                 this server will start with the previous configuration"
-            );
+    fn tree(&self) -> impl Deref<Target = Tree> {
+        self.dispatcher.tree()
+    }
+
+    fn is_serving(&self) -> bool {
+        self.dispatcher.services.status.get().is_serving()
+    }
+
+    fn prepare_append(&mut self) -> bool {
+        self.append_began_us = clock::now_us();
+        let is_held = self.dispatcher.services.log_gate.is_held();
+        self.roll_if_requested();
+        !is_held
+    }
+
+    fn sync(&mut self) -> Result<DurableBatch, LedgerError> {
+        let written_us = clock::now_us();
+        let (through, synced_us) = self.timed_sync(written_us)?;
+
+        let entries = &self.state.batch;
+        self.synced_at = clock::advance_to(entries[0].queued, synced_us / 1000);
+        self.record_batch(entries, [self.append_began_us, written_us, synced_us]);
+        if self.dispatcher.links.is_some() {
+            self.record_acknowledgement(entries, through, self.synced_at);
         }
+        Ok(DurableBatch { through, fsync_ms: synced_us.saturating_sub(written_us) / 1000 })
+    }
+
+    fn handle_synced(&mut self, inputs: impl Iterator<Item = Input>) {
+        self.dispatcher.handle(self.synced_at, inputs);
+    }
+
+    fn snapshot_status(&self) -> SnapshotStatus {
+        let snapshots = &self.snapshots;
+        SnapshotStatus { is_running: snapshots.is_running(), has_failed: snapshots.has_failed() }
+    }
+
+    fn begin_snapshot(&mut self, is_for_rollback: bool) -> bool {
+        let need = if is_for_rollback { Need::Essential } else { Need::Optional };
+        self.snapshots.begin(&self.dispatcher, need) == StartOutcome::Started
+    }
+
+    fn hurry_snapshot(&mut self) {
+        self.snapshots.raise_urgency();
+    }
+
+    fn has_room_to_postpone(&self, snapshot_bytes: u64) -> bool {
+        postponing::has_room(&self.dispatcher.services, snapshot_bytes)
     }
 }
 

@@ -2,33 +2,15 @@
 //! use to pause the writer or roll its log.
 
 use crate::observation::ensemble_metrics::record_proposal;
-use bytes::Bytes;
+use oxkeeper_ledger::writer::{LogEntry, Work};
 use oxkeeper_monitor::metrics::Recorder;
-use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::LogFlush;
-use oxkeeper_zab::{ConfigStep, DiskStep};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
-/// Work for the transaction writer, which keeps its order.
-pub(crate) enum LogWork {
-    Append(LogEntry),
-    /// A disk operation for a role change, such as saving an epoch or truncating the log.
-    Step(DiskStep),
-    /// Persists a configuration before any later transaction becomes durable.
-    Config(ConfigStep),
-    /// Persists the session key, likewise.
-    SessionKey(KeyRecord),
-    /// Makes the writer wait, for a reload.
-    Pause(Box<Pause>),
-}
-
-impl LogWork {
-    pub(crate) fn entry(&self) -> Option<&LogEntry> {
-        if let Self::Append(entry) = self { Some(entry) } else { None }
-    }
-}
+/// Work for the transaction writer.
+pub(crate) type LogWork = Work<Box<Pause>>;
 
 /// Flags by which a repair keeps the writer from appending to a lost log. Unlike [`LogWork`], they
 /// take effect at once, ahead of the queued work.
@@ -84,20 +66,6 @@ pub(crate) struct Pause {
     pub close_requests: Receiver<()>,
     /// Whether the log has been closed.
     pub closed: Sender<bool>,
-}
-
-/// A transaction to be appended.
-pub(crate) struct LogEntry {
-    pub zxid: Zxid,
-    pub payload: Bytes,
-    /// When it was queued.
-    pub queued: Now,
-}
-
-impl AsRef<[u8]> for LogEntry {
-    fn as_ref(&self) -> &[u8] {
-        &self.payload
-    }
 }
 
 /// Records the latencies of proposals that are about to be acknowledged.

@@ -12,7 +12,7 @@ use crate::disk::session_log::{self, SessionRecorder};
 use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
 use crate::disk::streaming;
 use crate::disk::transaction_writer::{
-    ReplayStats, TransactionWriter, postponed_snapshot_bytes, preallocate,
+    TransactionWriter, postponed_snapshot_bytes, preallocate, schedule_options,
 };
 use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
 use crate::dispatch::log_work::LogWork;
@@ -30,6 +30,7 @@ use crate::tls::ClientContext;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_kernel::huge_pages;
 use oxkeeper_ledger::Ledger;
+use oxkeeper_ledger::writer::{ReplayStats, WriterState};
 use oxkeeper_net::mio::Poll;
 use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_replica::execution::inbox::FrontShared;
@@ -115,15 +116,19 @@ impl LogThread {
         threads.spawn(ShutdownStage::LogSpace, "LogPreallocator", move || preallocate(jobs))?;
 
         let services = &dispatcher.services;
+        let is_member = dispatcher.links.is_some();
+        let options = schedule_options(services);
+        let state = WriterState::new(ledger, is_member, options, replayed, &dispatcher.tree());
         let writer = TransactionWriter {
             dispatcher: dispatcher.clone(),
-            ledger,
+            state,
             wakeup: self.wakeup,
             recorder: services.metrics.recorder(),
             snapshots: snapshots.clone(),
             preallocations,
-            seed: now.wall_ms as u64,
-            replayed,
+            pause: None,
+            append_began_us: 0,
+            synced_at: now,
             dynamic_files: services.config.dynamic_files(services.data.clone()),
         };
         self.writer

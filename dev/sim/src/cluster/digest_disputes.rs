@@ -133,7 +133,7 @@ impl Cluster {
 
             let member = self.hosts[host].member.as_mut().expect("it runs");
             if random.one_in(2) {
-                member.take_snapshot(random).map_err(|_| Aborted)?;
+                member.take_snapshot();
             }
             self.stop_server(host, None);
             self.start_again(host)?;

@@ -45,13 +45,11 @@ impl Member {
         self.schemes.passwords()
     }
 
-    pub(super) fn write_session_key(&mut self, now: Now, record: KeyRecord) {
+    pub(super) fn write_session_key(&mut self, record: KeyRecord) -> bool {
         let is_saved = save_session_key(&self.files.disk, &record);
         self.is_key_unsaved = !is_saved;
         self.events.push(Event::KeyWritten(is_saved.then_some(record)));
-        if is_saved {
-            self.handle(now, vec![Input::SessionKeySaved(record)]);
-        }
+        is_saved
     }
 
     /// Writes the key again if that has failed or the file is gone, like the server.

@@ -19,7 +19,7 @@ impl Member {
     pub(crate) fn repair_files(&mut self) {
         let store = self.store.clone();
         let is_intact = || store.lock().expect("one thread").check().is_ok_and(|it| it.is_empty());
-        if self.ledger.is_staging() || self.loading.is_some() {
+        if self.writer.ledger.is_staging() || self.loading.is_some() {
             return;
         }
         if is_intact() {
@@ -39,7 +39,7 @@ impl RepairHooks for Member {
     }
 
     fn roll_log(&mut self) -> io::Result<()> {
-        self.ledger.log().roll().map(drop).map_err(io::Error::other)
+        self.writer.ledger.log().roll().map(drop).map_err(io::Error::other)
     }
 
     fn record_committed(&mut self) {
@@ -59,10 +59,8 @@ impl RepairHooks for Member {
         if matches!(state, TreeState::Committed(zxid) if zxid != self.tree.last_zxid()) {
             return Err(io::ErrorKind::ResourceBusy.into());
         }
-        if let Some(running) = self.snapshot.take() {
-            running.abandon(&mut self.tree);
-        }
-        self.snapshots += 1;
+        self.snapshots.cancel(&mut self.tree);
+        self.snapshots.finished += 1;
         server_parts::write_snapshot(&mut self.store.lock().expect("one thread"), &mut self.tree)
     }
 }

@@ -5,9 +5,10 @@
 //! batch. To avoid a deadlock, it first parks at a point where it needs no lock, and on request
 //! flushes the queue without notifying the core.
 
-use super::{SnapshotSchedule, TransactionWriter, exit_fatally};
+use super::{TransactionWriter, exit_fatally};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::log_work::{LogEntry, LogWork, Pause};
+use crate::dispatch::log_work::{LogWork, Pause};
+use oxkeeper_ledger::writer::LogEntry;
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::AppendError;
 use oxkeeper_store::txn_log::LogFlush;
@@ -56,15 +57,10 @@ impl TransactionWriter {
     /// Waits until the [`PausedWriter`] is dropped, and closes the log if it asks for that. Items
     /// that were taken from the queue but not executed are left in `work`.
     #[cold]
-    pub(super) fn pause(
-        &mut self,
-        pause: &Pause,
-        work: &mut Vec<LogWork>,
-        schedule: &mut SnapshotSchedule,
-    ) {
+    pub(super) fn pause(&mut self, pause: &Pause, work: &mut Vec<LogWork>) {
         self.roll_if_requested();
         let dispatcher = self.dispatcher.clone();
-        let flush = self.ledger.log().flush_task();
+        let flush = self.state.ledger.log().flush_task();
         if pause.paused.send(flush).is_err() || pause.close_requests.recv().is_err() {
             return;
         }
@@ -83,7 +79,7 @@ impl TransactionWriter {
         // was left out because the reload held the core's lock.
         let Some(written) = written else { return };
         for entry in &written {
-            schedule.record(entry);
+            self.state.count_logged(entry);
         }
         if dispatcher.links.is_some() {
             let bytes = written.iter().map(|entry| entry.payload.len()).sum();
@@ -97,16 +93,16 @@ impl TransactionWriter {
     /// Appends `entries` and closes the log file, so that the next transaction begins a new file.
     /// Returns false, without any change, if the log cannot be written now.
     fn write_and_close(&mut self, entries: &[&LogEntry]) -> bool {
-        if self.ledger.is_ignoring_appends() || self.ledger.is_staging() {
+        if self.state.ledger.is_ignoring_appends() || self.state.ledger.is_staging() {
             return false;
         }
 
-        match self.ledger.append(entries) {
+        match self.state.ledger.append(entries) {
             Ok(()) => {}
             Err(AppendError::NoSpace | AppendError::NoFile(_)) => return false,
             Err(AppendError::Fatal(reason)) => exit_fatally(&reason),
         }
-        if let Err(failure) = self.ledger.log().close_file() {
+        if let Err(failure) = self.state.ledger.log().close_file() {
             exit_fatally(&failure.0);
         }
         true

@@ -1,115 +1,107 @@
-//! Executes the disk steps of a role change on the transaction writer, such as storing an epoch,
-//! truncating the log or installing the leader's snapshot.
+//! Connects the disk steps of a role change with the server's core, tree and other threads.
 
-use super::{TransactionWriter, exit_fatally};
-use crate::disk::{integrity, rejoin, repair};
+use super::TransactionWriter;
+use crate::disk::{integrity, rejoin, repair, session_key};
+use crate::dispatch::log_work::Pause;
 use crate::system::locks::unpoisoned;
 use log::{error, warn};
-use oxkeeper_ledger::StepOutcome;
+use oxkeeper_ledger::writer::QueueWriter;
+use oxkeeper_ledger::{Ledger, Received};
 use oxkeeper_monitor::health::ReplacedData;
+use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::Input;
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::DiskStep;
+use oxkeeper_zab::{ConfigStep, DiskStep};
+use std::io;
 
-impl TransactionWriter {
-    /// Executes a step of a role change. The caller has made all earlier transactions durable. If
-    /// this returns an error, the step can be tried again.
-    pub(super) fn try_step(&mut self, step: DiskStep) -> std::io::Result<()> {
-        let dispatcher = self.dispatcher.clone();
-        let now = dispatcher.services.now();
-        if let DiskStep::Barrier(step) = step {
-            rejoin::complete_barrier(&dispatcher, now, step);
-            return Ok(());
-        }
-
-        let replaces_tree = matches!(
-            step,
-            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
-        );
-        // If a data directory is missing, return an error, so that the caller waits. A failure
-        // inside the step would exit the process and lose the in-memory data, which an operator can
-        // still save.
-        dispatcher.services.data.check_present()?;
-        // A step can change several files if it replaces the tree, or if the ledger is staging (it
-        // holds a leader's history that is not complete yet). Such a step cannot be repeated once
-        // it has begun. Check the permissions first, while it is still possible to wait for a fix.
-        if replaces_tree || self.ledger.is_staging() {
-            unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
-        }
-
-        let installs_snapshot = matches!(step, DiskStep::InstallSnapshot(_));
-        let received = match &dispatcher.links {
-            Some(links) if installs_snapshot => unpoisoned(links.received_snapshot.lock()).take(),
-            _ => None,
-        };
-        if installs_snapshot {
-            let mismatch = dispatcher.core().peer().disputed_zxid();
-            self.ledger.note_mismatch(mismatch);
-        }
-        if replaces_tree {
-            // A snapshot may be reading the old tree.
-            self.snapshots.cancel();
-        }
-
-        let applied = dispatcher.tree().last_zxid();
-        let mut release = || rejoin::release_tree(&dispatcher);
-        match self.ledger.step(step, received, applied, &mut release) {
-            Ok(StepOutcome::Unchanged) => {}
-            Ok(StepOutcome::Blocked(error)) => return Err(error),
-            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(StepOutcome::Adopted { through, set_aside, mismatch }) => {
-                dispatcher.tree_for_writing().expect_digest_at(through, None);
-                if let Some(mismatch) = mismatch {
-                    let replaced = ReplacedData { replaced_ms: now.mono_ms, mismatch, set_aside };
-                    dispatcher.services.health.replacements.record(replaced);
-                }
-            }
-            Ok(StepOutcome::TruncateRefused) => {
-                dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])
-            }
-            Ok(StepOutcome::SnapshotRefused { reason, reloaded }) => {
-                if let Some(tree) = reloaded {
-                    self.replace_tree(*tree);
-                }
-                error!("Sync with the leader aborted, local data unchanged: {reason}");
-                let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
-                dispatcher
-                    .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
-            }
-            Err(failure) => {
-                // The process is about to exit. If the files are corrupt, the tree in memory may be
-                // the only good copy, so save it first.
-                if integrity::find_corruption(&dispatcher).is_some() {
-                    self.snapshots.cancel();
-                    error!(
-                        "Data files are missing or corrupt. {}",
-                        integrity::write_rescue_snapshot(&dispatcher)
-                    );
-                }
-                exit_fatally(&failure.reason)
-            }
-        }
-        Ok(())
+impl QueueWriter for TransactionWriter {
+    fn handle(&mut self, input: Input) {
+        self.dispatcher.handle(self.dispatcher.services.now(), [input]);
     }
 
-    /// Repairs the data files before a role change. An epoch must not be recorded for transactions
-    /// that are missing from disk, and an election cannot wait for the periodic check.
-    pub(super) fn repair_files(&mut self) {
-        if self.ledger.is_staging() {
+    fn store_config(&mut self, step: &ConfigStep) {
+        let Some(files) = &mut self.dynamic_files else { return };
+        let stored = match step {
+            ConfigStep::Propose(config) => files.propose(config),
+            ConfigStep::Activate(config) => files.activate(config),
+        };
+        if let Err(error) = stored {
+            error!(
+                "Cannot save the dynamic configuration next to zoo.cfg: {error}. After a restart, \
+                 this server will start with the previous configuration"
+            );
+        }
+    }
+
+    fn save_session_key(&mut self, record: &KeyRecord) -> bool {
+        session_key::save(&self.dispatcher.services, record)
+    }
+
+    fn request_pause(&mut self, pause: Box<Pause>) {
+        self.pause = Some(pause);
+    }
+
+    fn complete_barrier(&mut self, number: u64) {
+        rejoin::complete_barrier(&self.dispatcher, self.dispatcher.services.now(), number);
+    }
+
+    fn repair_files(&mut self) {
+        if self.state.ledger.is_staging() {
             return;
         }
         let Some(corruption) = integrity::find_corruption(&self.dispatcher) else { return };
         integrity::report(&self.dispatcher, &corruption);
-        let log = Some(self.ledger.log());
+        let log = Some(self.state.ledger.log());
         if let Err(error) = repair::run(&self.dispatcher, &self.snapshots, log) {
             warn!("Cannot repair the data files before joining the quorum: {error}");
         }
     }
 
-    fn replace_tree(&self, mut tree: Tree) {
+    fn check_directories(&mut self, checks_permissions: bool) -> io::Result<()> {
+        let services = &self.dispatcher.services;
+        services.data.check_present()?;
+        if checks_permissions {
+            unpoisoned(services.store.lock()).check_permissions()?;
+        }
+        Ok(())
+    }
+
+    fn take_received_snapshot(&mut self) -> Option<Received> {
+        unpoisoned(self.dispatcher.links.as_ref()?.received_snapshot.lock()).take()
+    }
+
+    fn disputed_zxid(&self) -> Option<Zxid> {
+        self.dispatcher.core().peer().disputed_zxid()
+    }
+
+    fn cancel_snapshot(&mut self) {
+        self.snapshots.cancel();
+    }
+
+    fn ledger_and_release(&mut self) -> (&mut Ledger, impl FnMut()) {
+        (&mut self.state.ledger, || rejoin::release_tree(&self.dispatcher))
+    }
+
+    fn replace_tree(&mut self, _: DiskStep, mut tree: Box<Tree>) {
         self.dispatcher.prepare_tree(&mut tree);
-        let old = std::mem::replace(&mut *self.dispatcher.tree_for_writing(), tree);
+        let old = std::mem::replace(&mut *self.dispatcher.tree_for_writing(), *tree);
         // Freeing a large tree takes long, so it happens after the lock has been released.
         drop(old);
+    }
+
+    fn adopt_history(&mut self, through: Zxid, set_aside: Vec<String>, mismatch: Option<Zxid>) {
+        self.dispatcher.tree_for_writing().expect_digest_at(through, None);
+        if let Some(mismatch) = mismatch {
+            let services = &self.dispatcher.services;
+            let replaced_ms = services.now().mono_ms;
+            services.health.replacements.record(ReplacedData { replaced_ms, mismatch, set_aside });
+        }
+    }
+
+    fn drop_leader(&mut self, reason: String) {
+        error!("Sync with the leader aborted, local data unchanged: {reason}");
+        if let Some(link) = self.dispatcher.links.as_ref().and_then(|links| links.drop_leader()) {
+            self.handle(Input::LinkDown { link });
+        }
     }
 }

@@ -2,12 +2,12 @@
 //! writable, or the log is lost. It acknowledges nothing meanwhile, and resumes by itself.
 
 use super::{TransactionWriter, exit_fatally};
-use crate::dispatch::log_work::LogEntry;
-use log::{info, warn};
+use crate::disk::integrity;
+use log::{error, info, warn};
+use oxkeeper_ledger::writer::{Halt, QueueWriter};
 use oxkeeper_replica::core::Input;
-use oxkeeper_store::AppendError;
 use oxkeeper_store::disk::is_no_space;
-use oxkeeper_zab::DiskStep;
+use std::io;
 use std::time::{Duration, Instant};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,85 +26,86 @@ const MIN_FREE_BYTES: u64 = 1 << 20;
 /// epoch would claim that the server has transactions which it never wrote.
 pub(super) struct Stopped;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AppendOutcome {
-    Written,
-    /// A standalone server has withdrawn the batch, and will use its zxids again.
-    Refused,
-}
-
 impl TransactionWriter {
-    /// Appends a batch as soon as that is possible.
-    pub(super) fn append(&mut self, entries: &[LogEntry]) -> Result<AppendOutcome, Stopped> {
-        loop {
-            let is_held = self.dispatcher.services.log_gate.is_held();
-            self.roll_if_requested();
-            let outcome = match is_held {
-                true => Err(AppendError::NoFile("data files are missing or were replaced".into())),
-                false => self.ledger.append(entries),
-            };
-            let Err(error) = outcome else { return Ok(AppendOutcome::Written) };
-            if let Some(refused) = self.wait_for_log(entries, &error)? {
-                return Ok(refused);
+    /// Waits until the writer can continue. Exits if it never can.
+    #[cold]
+    pub(super) fn recover(&mut self, halt: Halt) -> Result<(), Stopped> {
+        let effect = match self.dispatcher.links {
+            Some(_) => "this server acknowledges no proposals",
+            None => "writes are refused",
+        };
+        match halt {
+            Halt::NoSpace => {
+                warn!("No space left for the transaction log: {effect} until disk space is freed");
+                self.wait_for_log(true)
             }
+            Halt::NoFile(reason) => {
+                warn!("The transaction log is not writable ({reason}): {effect} until it is");
+                self.dispatcher.request_file_check();
+                self.wait_for_log(false)
+            }
+            Halt::StepBlocked(error) => self.repeat_step(&error),
+            Halt::StepFailed(reason) => self.exit_after_step(&reason),
+            Halt::LogFailed(reason) => exit_fatally(&reason),
         }
     }
 
-    /// Executes a step of a role change as soon as that is possible.
-    pub(super) fn step(&mut self, step: DiskStep) -> Result<(), Stopped> {
-        if !matches!(step, DiskStep::Barrier(_)) {
-            self.repair_files();
-        }
-        let Err(error) = self.try_step(step) else { return Ok(()) };
-
+    /// Repeats a blocked step of a role change until it succeeds.
+    fn repeat_step(&mut self, error: &io::Error) -> Result<(), Stopped> {
         warn!(
             "Cannot write to the data directory: {error}. This server cannot join the ensemble \
              until that is fixed"
         );
-        self.report_disk_full(is_no_space(&error));
-        // The other servers must not wait for a leader that cannot save its epoch.
-        self.dispatcher.handle(self.dispatcher.services.now(), [Input::DiskBlocked]);
+        self.report_disk_full(is_no_space(error));
 
-        self.wait_until(|writer| writer.try_step(step).is_ok())?;
+        self.wait_until(|writer| match writer.execute_next() {
+            Err(Halt::StepFailed(reason)) => writer.exit_after_step(&reason),
+            outcome => outcome.is_ok(),
+        })?;
         info!("The data directory is writable again");
         Ok(())
+    }
+
+    /// Exits. If the files are corrupt, the tree in memory may be the only good copy, so it is saved
+    /// first.
+    fn exit_after_step(&self, reason: &str) -> ! {
+        if integrity::find_corruption(&self.dispatcher).is_some() {
+            self.snapshots.cancel();
+            error!(
+                "Data files are missing or corrupt. {}",
+                integrity::write_rescue_snapshot(&self.dispatcher)
+            );
+        }
+        exit_fatally(reason)
     }
 
     /// Rolls the log if a repair has asked for it.
     pub(super) fn roll_if_requested(&mut self) {
         let gate = &self.dispatcher.services.log_gate;
         if gate.must_roll() {
-            if let Err(failure) = self.ledger.log().roll() {
+            if let Err(failure) = self.state.ledger.log().roll() {
                 exit_fatally(&failure.0);
             }
             gate.mark_rolled();
         }
     }
 
-    /// Waits until the log is writable. Returns `None` if the batch is to be tried again, and
-    /// `Some(Refused)` if a standalone server has withdrawn it.
-    #[cold]
-    fn wait_for_log(
-        &mut self,
-        entries: &[LogEntry],
-        error: &AppendError,
-    ) -> Result<Option<AppendOutcome>, Stopped> {
+    /// Waits until the log is writable.
+    fn wait_for_log(&mut self, is_full: bool) -> Result<(), Stopped> {
         let dispatcher = self.dispatcher.clone();
         // An ensemble member must keep the batch and wait, because other servers may already have
         // these proposals. A standalone server withdraws the batch, refuses writes, and continues
         // to serve reads.
         let is_member = dispatcher.links.is_some();
-
-        self.report_unwritable_log(error, is_member);
-        let is_full = *error == AppendError::NoSpace;
         self.report_disk_full(is_full);
 
         // After a full disk, wait for a minimum of free space. A member also needs room for the
         // batch, which it keeps.
-        let pending = entries.iter().filter(|_| is_member).map(|entry| entry.payload.len() as u64);
+        let kept = self.state.batch.iter().filter(|_| is_member);
+        let pending = kept.map(|entry| entry.payload.len() as u64);
         let bytes = if is_full { MIN_FREE_BYTES + pending.sum::<u64>() } else { 0 };
         let is_writable = |writer: &mut Self| {
-            !dispatcher.services.log_gate.is_held() && writer.ledger.log().has_room(bytes)
+            !dispatcher.services.log_gate.is_held() && writer.state.ledger.log().has_room(bytes)
         };
 
         // The log may only be waiting for a brief repair. So a standalone server waits a moment
@@ -117,7 +118,8 @@ impl TransactionWriter {
         }
         let is_refused = !is_member && (is_full || !is_writable(self));
         if is_refused {
-            dispatcher.reject_unlogged_from(entries[0].zxid);
+            dispatcher.reject_unlogged_from(self.state.batch[0].zxid);
+            self.state.batch.clear();
         }
         if is_member || is_refused {
             self.wait_until(|writer| {
@@ -136,26 +138,7 @@ impl TransactionWriter {
             true => info!("Disk space for the transaction log is available again"),
             false => info!("The transaction log is writable again"),
         }
-        Ok(is_refused.then_some(AppendOutcome::Refused))
-    }
-
-    /// Logs why the log cannot be written, and requests a check of the files if one may help.
-    /// Exits if the error is fatal.
-    fn report_unwritable_log(&self, error: &AppendError, is_member: bool) {
-        let effect = match is_member {
-            true => "this server acknowledges no proposals",
-            false => "writes are refused",
-        };
-        match error {
-            AppendError::Fatal(reason) => exit_fatally(reason),
-            AppendError::NoSpace => {
-                warn!("No space left for the transaction log: {effect} until disk space is freed");
-            }
-            AppendError::NoFile(reason) => {
-                warn!("The transaction log is not writable ({reason}): {effect} until it is");
-                self.dispatcher.request_file_check();
-            }
-        }
+        Ok(())
     }
 
     fn wait_until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) -> Result<(), Stopped> {

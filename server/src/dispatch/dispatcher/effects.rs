@@ -8,12 +8,13 @@
 //! *link* is a quorum connection.
 
 use super::{Dispatcher, Unapplied};
-use crate::dispatch::log_work::{LogEntry, LogWork};
+use crate::dispatch::log_work::LogWork;
 use crate::observation::prepare_metrics::syncing_learner_count;
 use crate::peers::quorum::link::Link;
 use crate::peers::quorum::links::Task;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
+use oxkeeper_ledger::writer::LogEntry;
 use oxkeeper_monitor::metrics::Summary;
 use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::Core;

@@ -2,7 +2,6 @@
 
 use super::{Opened, Process};
 use crate::disk::recovery::{self, Recovered};
-use crate::disk::transaction_writer::ReplayStats;
 use crate::disk::{session_key, session_log};
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::services::{Services, StartupState};
@@ -14,6 +13,7 @@ use crate::tls::ClientContext;
 use log::{info, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, MetricsProvider, ServerConfig};
+use oxkeeper_ledger::writer::ReplayStats;
 use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
