@@ -84,6 +84,58 @@ impl Section {
     }
 }
 
+/// What a login module can do here.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ModuleKind {
+    Kerberos,
+    /// It supplies users for DIGEST-MD5.
+    Password,
+    /// It is an unknown class without passwords.
+    Unusable,
+}
+
+/// What the control flags of the modules so far have decided.
+#[derive(Clone, Copy)]
+enum Precedence {
+    Open,
+    /// Kerberos ends the section if it succeeds.
+    KerberosSufficient,
+    /// Kerberos has to succeed, and the section continues.
+    KerberosRequired,
+    /// Kerberos has to succeed, and the section has ended.
+    KerberosOnly,
+    /// A sufficient password module has ended the section.
+    PasswordSufficient,
+}
+
+impl Precedence {
+    /// Returns the state after another module, or `None` if that module fails the section.
+    fn after(self, kind: ModuleKind, flag: Flag) -> Option<Self> {
+        use ModuleKind::{Kerberos, Password, Unusable};
+        Some(match (self, kind, flag) {
+            (Self::Open | Self::KerberosRequired, Unusable, Flag::Required) => return None,
+            (Self::Open, Kerberos, Flag::Sufficient) => Self::KerberosSufficient,
+            (Self::Open, Kerberos, Flag::Required) => Self::KerberosRequired,
+            (Self::Open | Self::KerberosSufficient, Password, Flag::Sufficient) => {
+                Self::PasswordSufficient
+            }
+            (Self::KerberosSufficient, Kerberos | Unusable, Flag::Required)
+            | (Self::KerberosRequired, Kerberos | Password, Flag::Sufficient) => Self::KerberosOnly,
+            _ => self,
+        })
+    }
+
+    /// Returns whether a further Kerberos module is tried.
+    fn allows_kerberos(self) -> bool {
+        matches!(self, Self::Open | Self::KerberosSufficient)
+    }
+
+    /// Returns whether DIGEST-MD5 is tried last.
+    fn allows_digest(self) -> bool {
+        !matches!(self, Self::KerberosRequired | Self::KerberosOnly)
+    }
+}
+
 impl JaasFile {
     /// Returns the first login of a section.
     pub fn login(&self, section: &str) -> Result<Login, SectionError> {
@@ -100,33 +152,24 @@ impl JaasFile {
         let mut logins = Vec::new();
         let mut remarks = Vec::new();
         let mut unusable = None;
-        let mut has_passwords = false;
-        // Whether a required module rules out the fallback to DIGEST-MD5.
-        let mut needs_kerberos = false;
-        // Whether a sufficient password module has ended the section.
-        let mut is_decided = false;
-        // Whether Kerberos ends the section if it succeeds.
-        let mut may_be_decided = false;
+        let mut precedence = Precedence::Open;
 
         for module in modules {
-            let class = module.class.as_str();
             let at = place(module.class_position);
-            let is_kerberos = [SUN_MODULE, IBM_MODULE].contains(&class);
-            let is_known = is_kerberos || PASSWORD_MODULES.contains(&class);
+            let kind = module.kind();
+            let is_kerberos = kind == ModuleKind::Kerberos;
+            let is_known = is_kerberos || PASSWORD_MODULES.contains(&module.class.as_str());
             let may_show_class = is_known || !module.class_position.is_secret;
-            let shown = may_show_class.then_some(class);
+            let shown = may_show_class.then_some(module.class.as_str());
+            let class_error = || SectionError::Class {
+                class: shown.map(str::to_owned),
+                place: place(module.class_position),
+            };
 
-            if !is_known && !module.has_passwords() {
-                let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
-                // A required module that we cannot run fails the section, unless an earlier
-                // sufficient module ends the section first. If that is a Kerberos module, it has to
-                // succeed, so the fallback to DIGEST-MD5 is ruled out.
-                if module.flag == Flag::Required && !is_decided {
-                    if !may_be_decided {
-                        return Err(error);
-                    }
-                    needs_kerberos = true;
-                }
+            let earlier = precedence;
+            precedence = earlier.after(kind, module.flag).ok_or_else(class_error)?;
+            if kind == ModuleKind::Unusable {
+                let error = class_error();
                 remarks
                     .push(format!("{error} (skipped, because another login module is sufficient)"));
                 unusable.get_or_insert(error);
@@ -148,15 +191,11 @@ impl JaasFile {
                 ));
             }
 
-            may_be_decided |= is_kerberos && module.flag == Flag::Sufficient;
-            if !is_kerberos {
-                has_passwords = true;
-                is_decided |= module.flag == Flag::Sufficient;
-            } else if is_decided || needs_kerberos {
+            if is_kerberos && !earlier.allows_kerberos() {
                 remarks.push(format!(
                     "{at}: this login module is not used, because an earlier one takes precedence"
                 ));
-            } else {
+            } else if is_kerberos {
                 let login = KerberosLogin::read(module);
                 if login.principal.as_ref().is_some_and(|principal| principal.contains("/_HOST")) {
                     remarks.push(format!(
@@ -165,11 +204,11 @@ impl JaasFile {
                     ));
                 }
                 logins.push(Login::Kerberos(login));
-                needs_kerberos = module.flag == Flag::Required;
             }
         }
 
-        if has_passwords && !needs_kerberos {
+        let has_passwords = modules.iter().any(|module| module.kind() == ModuleKind::Password);
+        if has_passwords && precedence.allows_digest() {
             logins.push(Login::Digest(Users::read(modules)));
         }
         match logins.pop() {
@@ -180,6 +219,17 @@ impl JaasFile {
 }
 
 impl LoginModule {
+    fn kind(&self) -> ModuleKind {
+        let class = self.class.as_str();
+        if [SUN_MODULE, IBM_MODULE].contains(&class) {
+            ModuleKind::Kerberos
+        } else if PASSWORD_MODULES.contains(&class) || self.has_passwords() {
+            ModuleKind::Password
+        } else {
+            ModuleKind::Unusable
+        }
+    }
+
     fn has_passwords(&self) -> bool {
         self.options.keys().any(|name| name.starts_with("user_"))
             || self.options.contains_key("username") && self.options.contains_key("password")
