@@ -61,6 +61,37 @@ enum DeliveryScope {
     AllReceived,
 }
 
+/// What remains to be done after `Inner::next_delivery`.
+enum Backlog {
+    /// Only the deliveries that are queued.
+    Queued,
+    /// Log lines or undecoded messages, which may lead to further deliveries.
+    Pending,
+    /// A message has ended the connection, with this return code.
+    ConnectionLost(c_int),
+}
+
+/// The state of the link to a server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LinkState {
+    Open,
+    /// The next tick tries to connect.
+    AttemptDue,
+    Waiting,
+}
+
+impl LinkState {
+    fn of(connection: &Connection) -> Self {
+        if connection.has_link() {
+            Self::Open
+        } else if connection.client.next_timer_ms().is_some_and(|due| due <= now_ms()) {
+            Self::AttemptDue
+        } else {
+            Self::Waiting
+        }
+    }
+}
+
 /// Counts a call until it returns or an exception leaves it.
 struct DepthGuard<'a>(&'a AtomicUsize);
 
@@ -114,6 +145,29 @@ impl Inner {
         }
     }
 
+    /// Decodes a message if `scope` allows that and nothing is queued. Then moves the next delivery
+    /// into an empty batch, unless something else must come first.
+    fn next_delivery(&mut self, scope: DeliveryScope, into: &mut Batch) -> Backlog {
+        let connection = &mut self.connection;
+        let decodes = scope == DeliveryScope::AllReceived;
+        if decodes && connection.deliveries.is_empty() && connection.has_link() {
+            connection.decode_next();
+            if !connection.has_link() && !connection.is_closed {
+                return Backlog::ConnectionLost(connection_loss_code(connection));
+            }
+        }
+
+        // Pending log lines are written before a delivery is taken. The log callback may throw or
+        // re-enter too, so the delivery must stay in the handle until then.
+        if !connection.lines.is_empty() {
+            return Backlog::Pending;
+        }
+
+        self.take_delivery(into);
+        let has_message = decodes && self.connection.client.has_message();
+        if has_message { Backlog::Pending } else { Backlog::Queued }
+    }
+
     /// Moves the next delivery, if there is one, into an empty batch.
     fn take_delivery(&mut self, into: &mut Batch) {
         let queue = &mut self.connection.deliveries;
@@ -144,11 +198,9 @@ impl Inner {
 
         let queued = connection.deliveries.len();
         // A successful probe closes the connection, to move to a read-write server. The probe is
-        // polled before `had_link` is read, so that this is not reported as a timeout.
+        // polled before the link is looked at, so that this is not reported as a timeout.
         connection.poll_probe();
-        let had_link = connection.has_link();
-        let is_attempt_due =
-            !had_link && connection.client.next_timer_ms().is_some_and(|due| due <= now_ms());
+        let before = LinkState::of(connection);
         connection.handle(Input::Tick);
 
         if connection.client.take_idle_hint() {
@@ -156,11 +208,10 @@ impl Inner {
             self.buffer = ReadBuffer::default();
         }
 
-        let is_lost = had_link && !connection.has_link();
-        let has_failed = (had_link || is_attempt_due) && !connection.has_link();
+        let has_failed = before != LinkState::Waiting && !connection.has_link();
         let rc = match connection.client.state() {
             State::Expired => ZSESSIONEXPIRED,
-            State::Lost if is_lost => ZOPERATIONTIMEOUT,
+            State::Lost if has_failed && before == LinkState::Open => ZOPERATIONTIMEOUT,
             _ => ZOK,
         };
         (rc, has_failed || connection.deliveries.len() > queued)
@@ -265,7 +316,6 @@ impl SingleThreadedEngine {
     /// Runs the callbacks in `scope`. Returns `rc`, or the code of the connection loss if a message
     /// has ended the connection.
     fn deliver(&self, handle: &Handle, scope: DeliveryScope, mut rc: c_int) -> c_int {
-        let decodes = scope == DeliveryScope::AllReceived;
         let mut scratch = Scratch::default();
         let mut batch = Batch::default();
         // Whether the handle was being closed after the watchers were told of a lost connection.
@@ -273,27 +323,15 @@ impl SingleThreadedEngine {
 
         while self.common.lifecycle.stage() != Stage::Closed {
             batch.clear_or_free();
-            let has_more = self.with_inner(|inner| {
-                let connection = &mut inner.connection;
-                if decodes && connection.deliveries.is_empty() && connection.has_link() {
-                    connection.decode_next();
-                    if !connection.has_link() && !connection.is_closed {
-                        rc = connection_loss_code(connection);
-                    }
+            let backlog = self.with_inner(|inner| inner.next_delivery(scope, &mut batch));
+            let mut delivery = match (batch.get(0), backlog) {
+                (Some(delivery), _) => delivery,
+                (None, Backlog::ConnectionLost(code)) => {
+                    rc = code;
+                    continue;
                 }
-                // Pending log lines are written before a delivery is taken. The log callback may
-                // throw or re-enter too, so the delivery must stay in the handle until then.
-                if !connection.lines.is_empty() {
-                    return true;
-                }
-                inner.take_delivery(&mut batch);
-                decodes && inner.connection.client.has_message()
-            });
-
-            let mut delivery = match batch.get(0) {
-                Some(delivery) => delivery,
-                None if has_more => continue,
-                None => break,
+                (None, Backlog::Pending) => continue,
+                (None, Backlog::Queued) => break,
             };
             if is_closed_on_loss
                 && let Delivery::Completed(completion) = &mut delivery
