@@ -193,10 +193,17 @@ struct Client {
     /// Distinguishes this client from earlier ones in the same slot, whose deadlines may still be
     /// queued.
     serial: u64,
-    is_started: bool,
-    /// A TLS alert has been sent. Further input is discarded, because closing with unread bytes
-    /// would send a TCP reset and could drop the alert.
-    is_refused: bool,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The client waits in `not_started`, and its events are ignored.
+    Queued,
+    Negotiating,
+    /// A TLS alert has been sent, and the refusal is logged. Further input is discarded, because
+    /// closing with unread bytes would send a TCP reset and could drop the alert.
+    Refused,
 }
 
 /// The state of a handshake after a step.
@@ -327,8 +334,7 @@ impl HandshakeThread {
             plain: Vec::new(),
             unsent: WriteBuffer::default(),
             serial,
-            is_started: false,
-            is_refused: false,
+            stage: Stage::Queued,
         });
         self.not_started.push_back(slot);
     }
@@ -337,7 +343,7 @@ impl HandshakeThread {
         for _ in 0..STARTS_PER_TURN {
             let Some(slot) = self.not_started.pop_front() else { return };
             if let Some(client) = &mut self.clients[slot as usize] {
-                client.is_started = true;
+                client.stage = Stage::Negotiating;
                 self.advance(slot);
             }
         }
@@ -345,55 +351,48 @@ impl HandshakeThread {
 
     /// Advances a handshake as far as the received bytes allow.
     fn advance(&mut self, slot: u32) {
-        let Some(mut client) = self.clients[slot as usize].take_if(|client| client.is_started)
-        else {
-            return;
-        };
+        let is_started = |client: &mut Client| client.stage != Stage::Queued;
+        let Some(client) = self.clients[slot as usize].take_if(is_started) else { return };
 
         // Let a reactor that is waiting for this CPU run first. Despite this thread's lower
         // priority, the reactor could otherwise wait for the next scheduler tick, up to 4 ms.
         std::thread::yield_now();
 
-        let peer = client.pending.accepted.peer;
         self.buffered_bytes -= client.session.waiting_bytes();
-        let progress = if client.is_refused {
-            client.discard_input(&mut self.scratch)
-        } else {
-            client.advance(&mut self.scratch)
+        match self.step(client) {
+            Some(client) => {
+                self.buffered_bytes += client.session.waiting_bytes();
+                self.clients[slot as usize] = Some(client);
+            }
+            None => self.free_slots.push(slot),
+        }
+    }
+
+    /// Handles a client's input. Returns the client if it stays with this thread.
+    fn step(&mut self, mut client: Client) -> Option<Client> {
+        let peer = client.pending.accepted.peer;
+        let progress = match client.stage {
+            // An error means that the client has closed its connection.
+            Stage::Refused => Ok(client.discard_input(&mut self.scratch).ok()?),
+            Stage::Queued | Stage::Negotiating => client.advance(&mut self.scratch),
         };
 
-        let buffered_bytes = client.session.waiting_bytes();
-        let reason = match progress {
-            // Clients with small messages continue even when others have used up the memory.
-            Ok(Progress::Pending)
-                if self.buffered_bytes + buffered_bytes <= MAX_BUFFERED_BYTES
-                    || buffered_bytes < SCRATCH_BYTES =>
-            {
-                self.buffered_bytes += buffered_bytes;
-                self.clients[slot as usize] = Some(client);
-                return;
-            }
+        // Clients with small messages continue even when others have used up the memory.
+        let bytes = client.session.waiting_bytes();
+        let has_room = self.buffered_bytes + bytes <= MAX_BUFFERED_BYTES || bytes < SCRATCH_BYTES;
+        let (reason, staying) = match progress {
+            Ok(Progress::Pending) if has_room => return Some(client),
             Ok(Progress::Pending) => {
-                "the memory limit for incomplete TLS handshakes is reached".to_owned()
+                ("the memory limit for incomplete TLS handshakes is reached".to_owned(), None)
             }
-            Ok(Progress::Complete) => match self.admit(client) {
-                Ok(()) => return self.free_slots.push(slot),
-                Err(reason) => reason,
-            },
+            Ok(Progress::Complete) => (self.admit(client).err()?, None),
             Ok(Progress::Refused(reason)) => {
-                client.is_refused = true;
-                self.buffered_bytes += buffered_bytes;
-                self.clients[slot as usize] = Some(client);
-                return self.refuse(peer, &reason);
+                (reason, Some(Client { stage: Stage::Refused, ..client }))
             }
-            // A refused client has closed its connection. The refusal was logged when the alert was
-            // sent.
-            Err(_) if client.is_refused => return self.free_slots.push(slot),
-            Err(reason) => reason,
+            Err(reason) => (reason, None),
         };
-
-        self.free_slots.push(slot);
         self.refuse(peer, &reason);
+        staying
     }
 
     /// Gives an open connection to a reactor.
@@ -461,7 +460,7 @@ impl HandshakeThread {
             {
                 self.buffered_bytes -= client.session.waiting_bytes();
                 self.free_slots.push(slot);
-                if !client.is_refused {
+                if client.stage != Stage::Refused {
                     self.refuse(client.pending.accepted.peer, "the TLS handshake timed out");
                 }
             }
