@@ -5,7 +5,6 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Command;
 use std::sync::LazyLock;
 
 use oxkeeper_compat_tests::cases;
@@ -36,16 +35,8 @@ fn admin_json(ensemble: &Ensemble, index: usize, command: &str) -> Value {
 
 /// Compiles a file of `compat-tests/c` for `LD_PRELOAD`, and returns the library's path.
 fn compile_library(directory: &Path, name: &str) -> String {
-    let library = directory.join(format!("{name}.so"));
-    let compiled = Command::new("gcc")
-        .args(["-shared", "-fPIC", "-o"])
-        .arg(&library)
-        .arg(workspace().join(format!("compat-tests/c/{name}.c")))
-        .arg("-ldl")
-        .status()
-        .expect("gcc runs");
-    assert!(compiled.success());
-    library.display().to_string()
+    let source = workspace().join(format!("compat-tests/c/{name}.c"));
+    oxkeeper_testkit::compile_preload_library(&source, directory).display().to_string()
 }
 
 // --- leaderServes ---

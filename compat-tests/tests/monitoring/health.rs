@@ -685,15 +685,9 @@ fn build_clock_skew_library(directory: &Path) -> String {
             return result;
         }
     "#;
-    let (source, library) = (directory.join("clock.c"), directory.join("clock.so"));
+    let source = directory.join("clock.c");
     std::fs::write(&source, SOURCE).expect("a file");
-    let compiled = Command::new("cc")
-        .args(["-shared", "-fPIC", "-o"])
-        .args([&library, &source])
-        .arg("-ldl")
-        .status();
-    assert!(compiled.expect("there is a C compiler").success());
-    library.display().to_string()
+    oxkeeper_testkit::compile_preload_library(&source, directory).display().to_string()
 }
 
 #[test]

@@ -266,21 +266,9 @@ fn fill_and_free_disk(file_system: FileSystem) {
 #[test]
 fn slow_and_failing_fsyncs_lose_no_acknowledged_write() {
     let directory = TemporaryDirectory::new();
-    let library = directory.path.join("disk_faults.so");
     let faults = directory.path.join("faults");
     let source = workspace().join("compat-tests/c/disk_faults.c");
-    run(
-        "gcc",
-        &[
-            "-shared",
-            "-fPIC",
-            "-o",
-            &library.display().to_string(),
-            &source.display().to_string(),
-            "-ldl",
-        ],
-    )
-    .expect("compiles");
+    let library = oxkeeper_testkit::compile_preload_library(&source, &directory.path);
     fs::write(&faults, "").expect("writable");
     let mut options = Options::test_defaults().line("forceSync", "yes");
     options.environment = vec![

@@ -12,7 +12,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const ZNODE_BYTES: usize = 10_000;
@@ -33,13 +32,9 @@ struct Model {
 
 impl Model {
     fn build(directory: &Path) -> io::Result<Self> {
-        let [source, library, control] =
-            ["slow_disk.c", "slow_disk.so", "control"].map(|name| directory.join(name));
+        let [source, control] = ["slow_disk.c", "control"].map(|name| directory.join(name));
         fs::write(&source, include_str!("../slow_disk.c"))?;
-        let flags = ["-O2", "-shared", "-fPIC", "-pthread", "-o"];
-        if !Command::new("cc").args(flags).args([&library, &source]).status()?.success() {
-            return Err(io::Error::other("cannot compile slow_disk.c"));
-        }
+        let library = oxkeeper_testkit::compile_preload_library(&source, directory);
         Ok(Self {
             control: File::create_new(&control)?,
             environment: vec![("LD_PRELOAD", library), ("SLOW_DISK", control)],

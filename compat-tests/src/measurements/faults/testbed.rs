@@ -234,10 +234,8 @@ fn reload(ensemble: &mut Ensemble, index: usize) {
 }
 
 fn compile_disk_shim(directory: &Path) -> PathBuf {
-    let library = directory.join("disk_faults.so");
-    let mut compile = Command::new("gcc");
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library);
-    compile.arg(workspace().join("compat-tests/c/disk_faults.c")).arg("-ldl");
-    assert!(compile.status().expect("gcc runs").success(), "{compile:?}");
-    library
+    oxkeeper_testkit::compile_preload_library(
+        &workspace().join("compat-tests/c/disk_faults.c"),
+        directory,
+    )
 }

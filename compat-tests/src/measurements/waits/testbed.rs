@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -214,15 +213,6 @@ impl SlowDisks {
 
 /// The library is not with the data, since /dev/shm may forbid executables.
 fn compile_slow_disk() -> PathBuf {
-    let library = target_directory().join("slow_disk.so");
-    // The servers of another run may be loading it.
-    let unfinished = library.with_extension(std::process::id().to_string());
-
-    let mut compile = Command::new("gcc");
-    compile.args(["-O2", "-shared", "-fPIC", "-pthread", "-o"]).arg(&unfinished);
-    compile.arg(workspace().join("dev/bench/slow_disk.c"));
-    assert!(compile.status().expect("gcc runs").success(), "{compile:?}");
-
-    fs::rename(unfinished, &library).expect("the library gets its name");
-    library
+    let source = workspace().join("dev/bench/slow_disk.c");
+    oxkeeper_testkit::compile_preload_library(&source, &target_directory())
 }
