@@ -73,7 +73,7 @@ async function main() {
   const base = await waitForLeader();
   await create(base, '/load', '');
   await create(base, '/hbase', '');
-  await create(base, '/hbase/master', fs.readFileSync(path.join(ROOT, 'crates/value/tests/vectors/hbase-master.bin')));
+  await create(base, '/hbase/master', fs.readFileSync(path.join(ROOT, 'crates/operations/value/tests/vectors/hbase-master.bin')));
   const clientPort = 2181 + Number(new URL(base).port) - 8080;
   const shell = spawn(binary, ['cli', '-server', `127.0.0.1:${clientPort}`], { stdio: ['pipe', 'ignore', 'inherit'] });
   children.push(shell);

@@ -5,7 +5,7 @@ const fs = require('node:fs');
 const path = require('node:path');
 
 /** @type {(name: string) => Buffer} */
-const vector = name => fs.readFileSync(path.join(__dirname, '../../../crates/value/tests/vectors', name + '.bin'));
+const vector = name => fs.readFileSync(path.join(__dirname, '../../../crates/operations/value/tests/vectors', name + '.bin'));
 
 /** Stored data, the editor's expected text, and the data after replacing every 1 in the editor with 2. */
 const EDITS = [

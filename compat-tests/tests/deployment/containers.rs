@@ -374,8 +374,11 @@ impl SecuredContainer {
             symlink("oxkeeper", at(name)).expect("writable");
         }
         for name in ["server.pem", "client.pem", "ca.pem"] {
-            fs::copy(workspace().join("crates/keystore/tests/stores").join(name), at(name))
-                .expect("a store");
+            fs::copy(
+                workspace().join("crates/security/keystore/tests/stores").join(name),
+                at(name),
+            )
+            .expect("a store");
         }
         fs::write(at("passwords"), "won\"der;secret\n").expect("writable");
         SecuredContainer { directory, plain: free_port(), secured: free_port() }

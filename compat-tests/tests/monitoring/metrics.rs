@@ -560,7 +560,7 @@ fn security_counters(server: &Server) -> [i64; 6] {
 #[test]
 fn insecure_connections_and_ensemble_auth_are_counted() {
     let store = |name: &str| {
-        workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+        workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
     };
     let counted = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
         let admin = free_port();

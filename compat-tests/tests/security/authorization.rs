@@ -52,7 +52,7 @@ fn run(arguments: &[&str]) -> String {
 }
 
 fn store(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
 }
 
 #[test]

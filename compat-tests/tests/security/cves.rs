@@ -8,18 +8,18 @@
 //! |---|---|
 //! | CVE-2018-8012: whoever reaches the ports joins the ensemble | `peers_without_valid_credentials_are_refused` (`server/tests/server/quorum_security.rs`) |
 //! | CVE-2019-0201: `getACL` shows hashes | `cve_2019_0201_get_acl_hides_hashes` (`cves.rs`) |
-//! | CVE-2023-44981: any principal joins the ensemble | `quorum_peers_authenticate_each_other` (`crates/sasl/tests/sasl/authentication.rs`) |
+//! | CVE-2023-44981: any principal joins the ensemble | `quorum_peers_authenticate_each_other` (`crates/security/sasl/tests/sasl/authentication.rs`) |
 //! | CVE-2024-23944: persistent watches show hidden paths | `cve_2024_23944_persistent_watches_show_no_hidden_paths` (`cves.rs`) |
 //! | CVE-2024-51504: the AdminServer trusts `X-Forwarded-For` | `responses_have_security_headers_and_hide_secrets` (`admin_server.rs`) |
 //! | CVE-2025-58457: `snapshot` and `restore` need too few permissions | `cve_2025_58457_each_permission_allows_only_its_operations` (`cves.rs`), `root_acl_controls_access_to_snapshots` (`admin_server.rs`) |
-//! | CVE-2026-24281: reverse DNS proves a host name | `hostname_verification_ignores_reverse_dns` (`crates/tls/tests/tls/sessions.rs`) |
-//! | CVE-2026-24308: passwords in the log | `cve_2026_24308_secrets_are_not_logged` (`cves.rs`); of clients: `debug_output_contains_no_password` (`crates/driver/tests/driver/security.rs`) |
+//! | CVE-2026-24281: reverse DNS proves a host name | `hostname_verification_ignores_reverse_dns` (`crates/security/tls/tests/tls/sessions.rs`) |
+//! | CVE-2026-24308: passwords in the log | `cve_2026_24308_secrets_are_not_logged` (`cves.rs`); of clients: `debug_output_contains_no_password` (`crates/clients/driver/tests/driver/security.rs`) |
 //! | ZOOKEEPER-4958: hosts of clients are not checked with `ssl.authProvider` | `client_host_names_are_verified_with_any_auth_provider` (`server/tests/server/tls.rs`) |
 //! | ZOOKEEPER-5059: authentication leaks threads | `kerberos_logins_leak_no_threads_or_descriptors` (`kerberos_tokens.rs`) |
 //! | identities belong to the connection; failed SASL returns a null token | `secure_clients.rs` |
-//! | Kerberos needs a final negotiation round, without a security layer; `superUser` includes host and realm | `crates/sasl/tests/sasl/authentication.rs` |
-//! | `ssl.clientHostnameVerification` | `crates/tls/tests/tls/sessions.rs` |
-//! | incomplete security settings prevent startup | `crates/config/tests/config/load.rs`, `server/tests/server/quorum_security.rs` |
+//! | Kerberos needs a final negotiation round, without a security layer; `superUser` includes host and realm | `crates/security/sasl/tests/sasl/authentication.rs` |
+//! | `ssl.clientHostnameVerification` | `crates/security/tls/tests/tls/sessions.rs` |
+//! | incomplete security settings prevent startup | `crates/operations/config/tests/config/load.rs`, `server/tests/server/quorum_security.rs` |
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -239,8 +239,10 @@ fn jaas_files_are_parsed_as_in_java() {
 fn jaas_control_flags_select_the_same_module_as_java() {
     const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
     let directory = TemporaryDirectory::new();
-    let keytab =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets/zookeeper.keytab");
+    let keytab = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../crates/security/kerberos/tests/tickets/zookeeper.keytab"
+    );
     let keys = format!("useKeyTab=true keyTab=\"{keytab}\" storeKey=true isInitiator=false");
     let mut modules = Vec::new();
     for flag in ["required", "requisite", "sufficient", "optional"] {

@@ -331,7 +331,7 @@ fn unresponsive_kdc_is_reported() {
 fn clock_skew_is_reported() {
     in_own_process(|_, kerberos| {
         const TICKETS: &str =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets");
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/kerberos/tests/tickets");
         let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
         let keys = KerberosLogin {
             principal,

@@ -25,7 +25,7 @@ use oxkeeper_testkit::launcher::{self, MemberPorts};
 const HOST: &str = "127.0.0.1";
 
 fn store(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
 }
 
 fn tls_flags() -> Vec<String> {

@@ -14,7 +14,7 @@ use oxkeeper_compat_tests::support::paths::workspace;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn store(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
 }
 
 /// Options of an AdminServer whose certificate is in `keytool17.p12`.

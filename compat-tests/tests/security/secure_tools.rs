@@ -20,7 +20,7 @@ const SERVER_JAAS: &str = "Server { org.apache.zookeeper.server.auth.DigestLogin
 
 /// Returns a file of the test stores.
 fn store(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
 }
 
 /// A server that clients reach over TLS only.

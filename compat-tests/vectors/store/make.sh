@@ -1,5 +1,5 @@
 #!/bin/bash
-# Creates the directories next to this script with Java servers, for the tests of crates/store.
+# Creates the directories next to this script with Java servers, for the tests of crates/core/store.
 #
 #   ./make.sh 3.8.0                     Debian's package `zookeeper`
 #   ./make.sh 3.9.5                     downloaded with Maven

@@ -49,10 +49,11 @@ pub struct Certificates {
     directory: ScratchDirectory,
 }
 
-const SERVER: &str = include_str!("../../../crates/keystore/tests/stores/server.pem");
-const SERVER_CERTIFICATE: &str = include_str!("../../../crates/keystore/tests/stores/server.crt");
-const CLIENT: &str = include_str!("../../../crates/keystore/tests/stores/client.pem");
-const CA: &str = include_str!("../../../crates/keystore/tests/stores/ca.pem");
+const SERVER: &str = include_str!("../../../crates/security/keystore/tests/stores/server.pem");
+const SERVER_CERTIFICATE: &str =
+    include_str!("../../../crates/security/keystore/tests/stores/server.crt");
+const CLIENT: &str = include_str!("../../../crates/security/keystore/tests/stores/client.pem");
+const CA: &str = include_str!("../../../crates/security/keystore/tests/stores/ca.pem");
 
 impl Certificates {
     /// # Errors

@@ -12,7 +12,7 @@ const NOW: i64 = 1_893_456_000;
 
 /// It has signed one of the seeds.
 static CA: LazyLock<Certificate> = LazyLock::new(|| {
-    let file = include_bytes!("../../../crates/keystore/tests/stores/ca.pem");
+    let file = include_bytes!("../../../crates/security/keystore/tests/stores/ca.pem");
     let store = oxkeeper_keystore::read(file, "", None).expect("a store");
     Certificate::from_der(store.trusted[0].der()).expect("a certificate")
 });

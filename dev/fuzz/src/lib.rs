@@ -8,7 +8,7 @@ mod reload_state;
 mod replies;
 mod security;
 mod session_log;
-#[path = "../../../crates/tls/tests/tls/records/script/mod.rs"]
+#[path = "../../../crates/security/tls/tests/tls/records/script/mod.rs"]
 mod tls_script;
 mod value;
 
@@ -30,12 +30,12 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
-use oxkeeper_replica::execution::apply::{Commit, apply};
-use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, Output};
-use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
+use oxkeeper_replica::execution::apply::{Commit, apply};
 use oxkeeper_replica::execution::inbox::FrontShared;
 use oxkeeper_replica::execution::prepare::PrepareOptions;
+use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
+use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
 use oxkeeper_replica::wire::request::{Now, read_multi};
 use oxkeeper_store::format::log as log_format;
 use oxkeeper_store::{OpenOptions, recovery, snapshot as store_snapshot};
@@ -369,7 +369,8 @@ impl ServerHarness {
             enforce_quota: true,
             reconfig_enabled: true,
         };
-        let core_options = CoreOptions { prepare, max_length: MAX_LENGTH, ..CoreOptions::new(500, 1) };
+        let core_options =
+            CoreOptions { prepare, max_length: MAX_LENGTH, ..CoreOptions::new(500, 1) };
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         let shared = Arc::new(FrontShared::default());
         let options = FrontOptions {

@@ -16,7 +16,8 @@ use oxkeeper_tls::{Context, Family, FirstBytes, Options, Phase, PortMode, Side, 
 use sha1::{Digest, Sha1};
 use std::sync::{Arc, LazyLock};
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/keystore/tests/stores/");
+const STORES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/security/keystore/tests/stores/");
 
 /// The beginning of a connection to a port with TLS. The first byte selects the port's mode and how
 /// the rest is cut.
@@ -273,7 +274,7 @@ pub fn kerberos_token(bytes: &[u8]) {
     static ACCEPTOR: LazyLock<oxkeeper_kerberos::Acceptor> = LazyLock::new(|| {
         let keytab = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../crates/kerberos/tests/tickets/zookeeper.keytab"
+            "/../../crates/security/kerberos/tests/tickets/zookeeper.keytab"
         )
         .to_owned();
         let principal = "zookeeper/localhost@TEST.LOCAL".to_owned();

@@ -1,4 +1,4 @@
-//! A simulated client: the state machine of `crates/client` in virtual time. It chooses a server,
+//! A simulated client: the state machine of `crates/clients/client` in virtual time. It chooses a server,
 //! resumes its session, restores its watches, pings and times out. The simulator delivers its
 //! frames one at a time. Xids continue across reconnects, so that session and cxid identify a
 //! write.

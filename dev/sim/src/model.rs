@@ -1,4 +1,4 @@
-//! A second, naive tree that shares no code with `crates/tree`. The committed transactions are
+//! A second, naive tree that shares no code with `crates/core/tree`. The committed transactions are
 //! replayed on it in the order of their zxids, and what clients have observed must agree with
 //! it.
 

@@ -30,14 +30,14 @@ const INSTRUMENTED: &[&str] = &[
 
 /// Measured files, as prefixes of paths. The fronts are the part of `replica` that serves clients.
 const MEASURED: &[&str] = &[
-    "crates/zab/src/",
-    "crates/store/src/",
-    "crates/ledger/src/",
-    "crates/replica/src/front",
-    "crates/replica/src/execution/read.rs",
-    "crates/replica/src/execution/inbox.rs",
-    "crates/replica/src/limits.rs",
-    "crates/replica/src/wire/frame.rs",
+    "crates/core/zab/src/",
+    "crates/core/store/src/",
+    "crates/core/ledger/src/",
+    "crates/core/replica/src/front",
+    "crates/core/replica/src/execution/read.rs",
+    "crates/core/replica/src/execution/inbox.rs",
+    "crates/core/replica/src/limits.rs",
+    "crates/core/replica/src/wire/frame.rs",
 ];
 
 /// The simulator's disk is a test tool.

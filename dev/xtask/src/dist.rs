@@ -250,8 +250,11 @@ mod tests {
             ("packaging/helm/oxkeeper/Chart.yaml", format!("\nversion: {VERSION}\n")),
             ("packaging/helm/oxkeeper/Chart.yaml", format!("\nappVersion: \"{VERSION}\"")),
             ("packaging/kubernetes/oxkeeper.yaml", format!("oxkeeper:{VERSION}\"")),
-            ("crates/monitor/src/version.rs", format!("= {RELEASED_EPOCH_SECONDS};")),
-            ("crates/monitor/src/version.rs", format!("ZOOKEEPER: &str = \"{ZOOKEEPER_VERSION}\"")),
+            ("crates/operations/monitor/src/version.rs", format!("= {RELEASED_EPOCH_SECONDS};")),
+            (
+                "crates/operations/monitor/src/version.rs",
+                format!("ZOOKEEPER: &str = \"{ZOOKEEPER_VERSION}\""),
+            ),
         ];
         // Rust writes long numbers with underscores.
         let text = |file: &str| stage::read(&workspace().join(file)).unwrap().replace('_', "");

@@ -12,7 +12,8 @@ use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{Ensemble, LOOPBACK_ONLY, Server};
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
+const STORES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores");
 
 fn settings(more: &str) -> String {
     format!("{LOOPBACK_ONLY}\n4lw.commands.whitelist=*\ninitLimit=30\nsyncLimit=30\n{more}\n")

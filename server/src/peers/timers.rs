@@ -1,5 +1,5 @@
 //! Every fixed duration of the connections between servers, with its reason. Those of the protocol
-//! are in `crates/zab/src/timers.rs`, and the configurable ones in `EnsembleConfig`.
+//! are in `crates/core/zab/src/timers.rs`, and the configurable ones in `EnsembleConfig`.
 //!
 //! Run the fault matrix after any change.
 //!

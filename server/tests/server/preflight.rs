@@ -7,7 +7,8 @@ use oxkeeper_testkit::ports::free_port;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
+const STORES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores");
 const MEMBERS: &str = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:0\nserver.2=127.0.0.1:2:3\n\
                        server.3=127.0.0.1:4:5\n";
 

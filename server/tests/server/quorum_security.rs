@@ -16,7 +16,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores/");
+const STORES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores/");
 /// Long enough for whatever is expected to come.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];

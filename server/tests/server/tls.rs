@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
+const STORES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores");
 
 fn load(name: &str, lines: &str) -> ServerConfig {
     let path: PathBuf = [env!("CARGO_TARGET_TMPDIR"), name].iter().collect();

@@ -18,7 +18,7 @@ pub const CIPHER_SUITES: [&str; 9] = [
 
 /// A file among the key stores of the crate `keystore`.
 pub fn key_store_path(name: &str) -> String {
-    workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    workspace().join("crates/security/keystore/tests/stores").join(name).display().to_string()
 }
 
 /// Options with certificates, for a Java server, too. The port is that for TLS.

@@ -8,7 +8,7 @@ use oxkeeper_testkit::rng;
 use std::process::Command;
 
 pub(super) const STORE_DIRECTORY: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores");
 
 /// Runs `openssl` in a directory. The arguments are separated by blanks.
 pub(super) fn openssl(directory: &TemporaryDirectory, arguments: &str) {

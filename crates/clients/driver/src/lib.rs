@@ -32,5 +32,5 @@ pub use oxkeeper_client as client;
 
 /// Compiles the code in the manual's page.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/reference/rust-client.md")]
+#[doc = include_str!("../../../../docs/reference/rust-client.md")]
 struct Manual;

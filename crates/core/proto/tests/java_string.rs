@@ -78,7 +78,7 @@ fn digest(class: &str) -> String {
 
 #[test]
 fn strings_are_decoded_as_in_java() {
-    let expected = include_str!("../../../compat-tests/vectors/java_string/digests.txt");
+    let expected = include_str!("../../../../compat-tests/vectors/java_string/digests.txt");
     let mut classes = 0;
     for line in expected.lines().filter(|line| !line.is_empty()) {
         let (class, java) = line.split_once(' ').expect("a class and its digest");

@@ -1,7 +1,7 @@
 //! A log of any size is opened, read and truncated in bounded memory. The allocator counts for the
 //! whole process, so this binary has one test.
 //!
-//! These are the bounds; `crates/datadir/tests/memory.rs` tests those of the tools.
+//! These are the bounds; `crates/operations/datadir/tests/memory.rs` tests those of the tools.
 //!
 //! | operation | memory |
 //! |---|---|

@@ -1,4 +1,4 @@
-// The response fields that the console uses. crates/admin-api defines and documents them.
+// The response fields that the console uses. crates/operations/admin-api defines and documents them.
 
 /** The response of each GET endpoint under /api. */
 export interface Responses {

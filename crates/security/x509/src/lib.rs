@@ -28,7 +28,7 @@ mod tests {
     /// With two versions, the program would contain the library twice.
     #[test]
     fn rustls_links_the_same_aws_lc_version() {
-        let lock = include_str!("../../../Cargo.lock");
+        let lock = include_str!("../../../../Cargo.lock");
         assert_eq!(lock.matches("name = \"aws-lc-sys\"").count(), 1);
     }
 }

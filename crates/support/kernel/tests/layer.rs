@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 /// Text that the product's other crates must not contain, and what to use in its place.
 const FORBIDDEN: &[(&str, &str)] = &[
-    ("\"/proc", "a function of crates/kernel"),
-    ("\"/sys/", "a function of crates/kernel"),
-    ("os::linux", "a function of crates/kernel"),
-    ("target_os", "a function of crates/kernel"),
-    ("SYS_", "a function of crates/kernel"),
+    ("\"/proc", "a function of crates/support/kernel"),
+    ("\"/sys/", "a function of crates/support/kernel"),
+    ("os::linux", "a function of crates/support/kernel"),
+    ("target_os", "a function of crates/support/kernel"),
+    ("SYS_", "a function of crates/support/kernel"),
     ("SeekFrom::Data", "files::next_data"),
     ("::nice(", "threads::lower_priority"),
     ("fsync(&", "File::sync_all, which is durable on macOS too"),
@@ -31,8 +31,9 @@ fn add_sources(directory: &Path, sources: &mut Vec<PathBuf>) {
 #[test]
 fn only_the_kernel_crate_has_linux_specific_code() {
     let kernel = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = kernel.ancestors().nth(2).expect("the crate lies in crates");
-    let crates = fs::read_dir(root.join("crates")).expect("a directory").flatten();
+    let root = kernel.ancestors().nth(3).expect("the crate lies in a group of crates");
+    let list = |directory| fs::read_dir(directory).expect("a directory").flatten();
+    let crates = list(root.join("crates")).flat_map(|group| list(group.path()));
     let crates = crates.map(|entry| entry.path()).filter(|path| path != kernel && path.is_dir());
     let mut sources = Vec::new();
     for package in crates.chain([root.join("server"), root.join("oxkeeper")]) {

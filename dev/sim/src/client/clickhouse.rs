@@ -2,7 +2,7 @@
 //! runs. Like ClickHouse, it reads the flags on each connection, sends only what they offer, and
 //! loses its watches with the connection.
 //!
-//! `crates/client` does not know the dialect. It carries these requests as raw bytes, and this
+//! `crates/clients/client` does not know the dialect. It carries these requests as raw bytes, and this
 //! module reads the replies and events from the connection by itself. All its znodes are below
 //! [`ROOT`], where no other request of the simulator sets a watch. All its decisions come from
 //! random streams of their own, so runs without the dialect do not depend on it.

@@ -6,7 +6,7 @@ use oxkeeper_testkit::{assert_layers, manual};
 /// Each package's directory and its layers, lowest first. [`assert_layers`] has the rules.
 const PACKAGES: &[(&str, &[&str])] = &[
     (
-        "crates/zab",
+        "crates/core/zab",
         &[
             "timers",
             "config",
@@ -31,7 +31,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "crates/store",
+        "crates/core/store",
         &[
             "names",
             "disk",
@@ -45,11 +45,14 @@ const PACKAGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "crates/tree",
+        "crates/core/tree",
         &["options", "memory", "tables", "znode", "tree", "txn", "snapshot", "watches"],
     ),
-    ("crates/replica", &["wire", "limits", "execution", "core", "front", "reload"]),
-    ("crates/cli", &["formats", "terminal", "servers", "session", "top", "commands", "shell"]),
+    ("crates/core/replica", &["wire", "limits", "execution", "core", "front", "reload"]),
+    (
+        "crates/clients/cli",
+        &["formats", "terminal", "servers", "session", "top", "commands", "shell"],
+    ),
     (
         "server",
         &[

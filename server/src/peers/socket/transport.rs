@@ -222,7 +222,8 @@ mod tests {
     use crate::tls::{Context, Family, Options, PortMode, Side};
     use oxkeeper_net::Listener;
 
-    const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores/");
+    const STORES: &str =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/security/keystore/tests/stores/");
 
     /// Returns what has come. An empty result says that nothing has.
     fn arrived(transport: &mut Transport, max: usize) -> Vec<u8> {

@@ -13,7 +13,7 @@ use tempfile::TempPath;
 
 /// A limit that only failing tests reach.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../security/keystore/tests/stores/");
 const USERS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
                      user_bob=\"bobsecret\"; };";
 
@@ -243,7 +243,10 @@ fn an_unresponsive_kerberos_kdc_is_logged() {
         assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}{stderr}");
         return;
     }
-    let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../kerberos/tests/tickets/zookeeper.keytab");
+    let keytab = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../security/kerberos/tests/tickets/zookeeper.keytab"
+    );
     let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true";
     let section = format!(
         "Client {{ {module} keyTab=\"{keytab}\" principal=\"zookeeper/localhost@TEST.LOCAL\"; }};"

@@ -18,7 +18,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 fn vectors() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/store")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../compat-tests/vectors/store")
 }
 
 fn files(state: &str) -> Vec<(String, Vec<u8>)> {

@@ -50,7 +50,7 @@ const DIFFERENCES: &[(&str, &str, &str, &str)] = &[
 #[test]
 fn exit_codes_match_zookeeper() {
     let vectors =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../compat-tests/vectors/config");
     let table = std::fs::read_to_string(vectors.join("exit-codes.tsv")).expect("Java's answers");
     let base = tempfile::tempdir().expect("a directory");
     let mut mismatches = Vec::new();

@@ -9,7 +9,7 @@ use oxkeeper_config::args::{Request, Source};
 #[test]
 fn properties_test_vectors_are_rejected_without_panicking() {
     let directory =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../compat-tests/vectors/config");
     for file in std::fs::read_dir(&directory).expect("vectors") {
         let path = file.expect("directory entry").path();
         if path.extension().is_none_or(|extension| extension != "properties") {

@@ -155,7 +155,7 @@ fn leader_reports_proposal_statistics() {
 
 #[test]
 fn the_reference_lists_every_endpoint_and_no_other() {
-    let rows = include_str!("../../../../docs/reference/admin-api.md")
+    let rows = include_str!("../../../../../docs/reference/admin-api.md")
         .lines()
         .filter(|line| line.starts_with("| `"));
     let first_cells = rows.filter_map(|row| row.split('|').nth(1));

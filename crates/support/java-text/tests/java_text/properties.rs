@@ -9,7 +9,7 @@ use oxkeeper_java_text::properties;
 #[test]
 fn all_vectors_are_parsed_as_in_java() {
     let directory =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../compat-tests/vectors/config");
     let mut compared = 0;
     for file in std::fs::read_dir(&directory).expect("vectors") {
         let path = file.expect("directory entry").path();
