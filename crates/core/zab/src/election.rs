@@ -5,8 +5,7 @@
 //!
 //! Oxkeeper shortens the final wait for better votes in a compatible way. The candidate decides as
 //! soon as every connected voter agrees and announces LEADING; the others decide when they receive
-//! that. After repeated splits, it also waits for disconnected voters. The wait only improves the
-//! choice and is not needed for safety.
+//! that. The wait only improves the choice and is not needed for safety.
 //!
 //! A *round* is ZooKeeper's logical clock (`electionEpoch`). The *proposal* is the vote that this
 //! server currently supports. An *offer* is the epoch and last zxid with which a candidate stands
@@ -20,7 +19,7 @@
 //! |---|---|---|
 //! | the followers disconnect | the leader steps down within a tick | immediately |
 //! | a vote arrives before the receiver is LOOKING | resent after 200 or 400 ms | resent in reply to a worse vote |
-//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree; 200 ms longer in even rounds after two splits |
+//! | the 200 ms wait for better votes | restarted by any vote | only by a better vote; ends when all agree |
 //! | a later round starts during that wait | ignored | joined |
 //! | a leader or follower votes in a later round | its decision still counts | forgotten |
 //! | reconnecting to a new leader | every 100 ms | after 10, 20, 40, 80, then 100 ms |
@@ -42,7 +41,6 @@
 mod counting;
 mod decision;
 pub(crate) mod exclusions;
-mod final_wait;
 mod leader_detector;
 mod notifications;
 mod original_vote;
@@ -59,7 +57,6 @@ use crate::timers::URGENT_NOTIFICATION_MS;
 use crate::wire::notification::Notification;
 use crate::wire::vote::{PeerState, Vote};
 use bytes::Bytes;
-use final_wait::FinalWait;
 use log::info;
 use records::{Presence, VoterRecords};
 use std::collections::{BTreeSet, VecDeque};
@@ -196,7 +193,6 @@ pub struct Election {
     is_first_proposal: bool,
     records: VoterRecords,
     pub(crate) exclusions: Exclusions,
-    final_wait: FinalWait,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
@@ -247,7 +243,6 @@ impl Election {
             is_first_proposal: true,
             records: VoterRecords::default(),
             exclusions: Exclusions::new(me),
-            final_wait: FinalWait::default(),
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
             is_urgent: false,
@@ -409,7 +404,6 @@ impl Election {
         if let Phase::Decided { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
             self.exclusions.record_established(vote.leader);
-            self.final_wait = FinalWait::default();
         }
     }
 

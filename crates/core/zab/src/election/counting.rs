@@ -114,9 +114,8 @@ impl Election {
 
         self.records.get_mut(from).counted = Some(vote);
         if self.has_quorum() {
-            let extension_ms = self.final_wait.extension_ms(self.round);
-            let wait_ms = self.options.finalize_wait_ms.saturating_add(extension_ms);
-            self.phase = Phase::Finalizing { until_ms: now_ms.saturating_add(wait_ms) };
+            let until_ms = now_ms.saturating_add(self.options.finalize_wait_ms);
+            self.phase = Phase::Finalizing { until_ms };
             self.decide_early();
         }
     }

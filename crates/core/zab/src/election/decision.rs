@@ -10,18 +10,12 @@ use oxkeeper_proto::Zxid;
 
 impl Election {
     /// Decides without a further wait if this server would lead and every voter agrees, is
-    /// disconnected or is the silent former leader. Nobody can then offer a better vote. After
-    /// repeated splits, every voter must agree.
+    /// disconnected or is the silent former leader. Nobody can then offer a better vote.
     pub(super) fn decide_early(&mut self) {
         let agrees = |sid: &Sid| {
             self.records.get(*sid).counted.is_some_and(|vote| vote.agrees_with(&self.proposal))
         };
-        // After repeated splits, a better candidate may be absent only from this server's view.
-        // Each early decision would fail, and its new round would cancel that candidate's wait.
-        let is_absent = |sid: &Sid| {
-            (self.disconnected.contains(sid) || self.silent == Some(*sid))
-                && !self.final_wait.has_repeated_splits()
-        };
+        let is_absent = |sid: &Sid| self.disconnected.contains(sid) || self.silent == Some(*sid);
         if matches!(self.phase, Phase::Finalizing { .. })
             && self.proposal.leader == self.me
             && self.voters.iter().all(|sid| agrees(sid) || is_absent(sid))
@@ -80,13 +74,10 @@ impl Election {
             && self.records.get(from).counted.is_some_and(|last| last.agrees_with(&self.proposal))
     }
 
-    /// Records that voters have left the leader of the decision. That is a split only if there is a
-    /// better candidate. Otherwise a longer wait would just delay the next attempt.
-    pub(crate) fn record_changed_votes(&mut self) {
+    /// Returns whether a better candidate than the elected one is known, so that the vote was split.
+    pub(crate) fn has_better_offer(&self) -> bool {
         let decided = self.vote().rank();
-        if self.offers().any(|(sid, (epoch, zxid))| (epoch, zxid, sid) > decided) {
-            self.final_wait.record_split();
-        }
+        self.offers().any(|(sid, (epoch, zxid))| (epoch, zxid, sid) > decided)
     }
 
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.

@@ -101,8 +101,7 @@ impl Peer {
         !following.is_observer() && election.exclusions.is_rejected_by(following.upstream())
     }
 
-    /// Tells the election if the role is about to end because of the leader's quorum port, or
-    /// because votes have changed.
+    /// Tells the election if the role is about to end because of the leader's quorum port.
     pub(super) fn record_failed_leader(&mut self, now_ms: u64, reason: RoleEnd) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
@@ -134,8 +133,17 @@ impl Peer {
         let (Some(leader), Some(election)) = (self.upstream(), &mut self.election) else { return };
         if is_unreachable {
             election.exclusions.record_unreachable(now_ms, leader);
-        } else if matches!(reason, RoleEnd::LeaderSteppedDown | RoleEnd::VotersLeft) {
-            election.record_changed_votes();
         }
+    }
+
+    /// Draws the pause before the next election if a split vote has ended the role; otherwise 0.
+    /// With fixed timers, a distant or disconnected voter could split every round in the same way.
+    /// The pause can exceed the final wait, so that a better candidate gets to finish it.
+    pub(super) fn draw_pause_after_split(&mut self, reason: RoleEnd) -> u64 {
+        let is_split = matches!(reason, RoleEnd::LeaderSteppedDown | RoleEnd::VotersLeft)
+            && !self.shared.is_observer()
+            && self.election.as_ref().is_some_and(|election| election.has_better_offer());
+        let final_wait_ms = self.shared.options.finalize_wait_ms;
+        if is_split { self.shared.random_below(final_wait_ms.saturating_mul(2)) } else { 0 }
     }
 }

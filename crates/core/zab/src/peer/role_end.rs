@@ -19,7 +19,7 @@ impl Peer {
 
         // These steps read the role, its lease and its vote, so they come first.
         self.record_failed_leader(now_ms, reason);
-        let pause_ms = self.prepare_next_election(reason);
+        let pause_ms = self.prepare_next_election(reason).max(self.draw_pause_after_split(reason));
         self.record_role_end(now_ms);
 
         self.close_connections();
