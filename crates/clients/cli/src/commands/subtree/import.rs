@@ -69,7 +69,9 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     quotas::warn(context, root, &source.quotas)?;
     if is_dry_run {
         print_dry_run(context, plan, &surplus.znodes, source.deletes, max_children)?;
-        return if surplus.is_complete { Ok(()) } else { Err(Failure::Reported) };
+        // With `--skip-existing`, success does not claim that the existing znodes were compared.
+        let is_sufficient = surplus.is_complete || on_existing == OnExisting::Keep;
+        return if is_sufficient { Ok(()) } else { Err(Failure::Reported) };
     }
     let (states, sequences) = plan.approve()?;
 
