@@ -488,8 +488,10 @@ fn quorum_loss_is_reported() {
 #[test]
 fn partitioned_member_is_reported_on_both_sides() {
     let mut network = Network::new(3);
+    // The test reads the console from another address.
+    let plan = plan().line("oxkeeper.console.enabled", "true");
     let mut cluster = MonitoredEnsemble::start_with(
-        Ensemble::at("health: partition", &plan(), network.site()),
+        Ensemble::at("health: partition", &plan, network.site()),
         |_| {},
     );
     cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);

@@ -194,11 +194,20 @@ fn the_service_user_starts_after_a_start_as_root() {
     assert_eq!(server.wait_for_exit().code(), Some(3), "the directory is not writable");
 
     let files = server.data_directory().join("version-2");
-    chown(&files, Some(NOBODY), None).expect("root");
-    server.restart();
-    load.run(server.address(), |progress| wait_for_replies(progress, 100));
-    load.verify(server.address());
-    oxkeeper_testkit::wait_until("the session log is continued", || {
-        fs::metadata(files.join("oxkeeper.sessions")).is_ok_and(|file| file.uid() == NOBODY)
-    });
+    let entries = || fs::read_dir(&files).expect("a directory").map(|it| it.expect("an entry"));
+    for path in entries().map(|entry| entry.path()).chain([files.clone()]) {
+        chown(path, Some(NOBODY), None).expect("root");
+    }
+
+    // Root adds logs and snapshots to the directory of the service user.
+    for user in [None, Some(NOBODY)] {
+        server.user = user;
+        server.restart();
+        load.run(server.address(), |progress| wait_for_replies(progress, 1000));
+        load.verify(server.address());
+        server.kill();
+        for entry in entries() {
+            assert_eq!(entry.metadata().expect("a file").uid(), NOBODY, "{entry:?}");
+        }
+    }
 }

@@ -178,7 +178,7 @@ fn root_restores_for_the_directory_owner_and_changes_nothing_through_symlinks() 
 #[test]
 fn backup_reports_an_old_file_that_it_cannot_delete_and_keeps_copying() {
     const OLD_FILE: &str = "backup/version-2/snapshot.0";
-    const BACKUP: &str = "backup --from server/data --to backup --retain 3";
+    const BACKUP: &str = "backup --from server/data --log-dir server/data --to backup --retain 3";
     let directory = TemporaryDirectory::new();
     let at = |name: &str| directory.path.join(name);
     let options = Options::test_defaults().line("snapCount", "10");
