@@ -116,7 +116,8 @@ mod tests {
 
     fn missing(ids: &[i64]) -> Health {
         let member = |id: &i64| Member { sid: *id, state: "missing".into(), ..Member::default() };
-        Health { members: ids.iter().map(member).collect(), ..Health::default() }
+        let members = ids.iter().map(member).collect();
+        Health { members, is_writable: Some(true), ..Health::default() }
     }
 
     /// Compares the groups with a search of all subsets, for every graph of five voters.
@@ -162,7 +163,7 @@ mod tests {
                 quorum_certificate: is_usable
                     .map(|is_usable| QuorumCertificate { is_usable, reason }),
                 findings: vec![critical.clone()],
-                ..Health::default()
+                ..missing(&[])
             };
             let mut electorate = Electorate::new([1, 2]);
             electorate.add_report(1, &health);

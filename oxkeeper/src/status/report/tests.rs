@@ -45,6 +45,7 @@ fn oxkeeper(id: i64, change: impl FnOnce(&mut api::Health)) -> Responses {
         role: role(id).to_owned(),
         sid: Some(id),
         leader: Some(1),
+        is_writable: Some(true),
         members: (1..=6).map(member).collect(),
         quorum: (id == 1).then_some(quorum),
         ..api::Health::default()
