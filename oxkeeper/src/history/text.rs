@@ -4,12 +4,12 @@
 use super::{Printer, masked};
 use crate::common::calendar::LocalZone;
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
-use oxkeeper_cli::{formats::export, permissions};
+use oxkeeper_cli::formats::export;
 use oxkeeper_history::{
     Action, Client, CloseReason, Data, Entry, Event, Kind, Line, SessionActivity, SessionLogEntry,
     TxnPosition, Value, difference,
 };
-use oxkeeper_proto::{AclEntry, SessionId};
+use oxkeeper_proto::{AclEntry, SessionId, perms};
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -313,8 +313,8 @@ fn short_close_reason(reason: &CloseReason) -> &'static str {
 /// Formats an ACL as `setAcl` takes it.
 fn acl_text(acl: &[AclEntry]) -> String {
     let entries = masked(acl).into_iter();
-    let entries =
-        entries.map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, permissions(entry.perms)));
+    let entries = entries
+        .map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, perms::letters(entry.perms)));
     escape_line(&entries.collect::<Vec<_>>().join(",")).into_owned()
 }
 

@@ -28,7 +28,7 @@ pub mod terminal;
 mod top;
 
 pub use commands::is_extension_option;
-pub use formats::text::{escape_controls, for_terminal, permissions};
+pub use formats::text::{escape_controls, for_terminal};
 pub use terminal::files::sync_stdout;
 
 use formats::failure::Failure;

@@ -118,4 +118,12 @@ pub mod perms {
     pub const ADMIN: i32 = 16;
     /// All permissions.
     pub const ALL: i32 = 31;
+    /// The letter of each permission, in zkCli's order.
+    pub const LETTERS: [(char, i32); 5] =
+        [('c', CREATE), ('d', DELETE), ('r', READ), ('w', WRITE), ('a', ADMIN)];
+
+    /// Formats permissions as letters.
+    pub fn letters(bits: i32) -> String {
+        LETTERS.iter().filter(|(_, bit)| bits & bit != 0).map(|(letter, _)| *letter).collect()
+    }
 }

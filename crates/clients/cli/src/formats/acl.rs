@@ -1,9 +1,10 @@
 //! Parses ACLs in zkCli's form, `scheme:id:permissions,...`. An id may contain colons. Unlike in
 //! zkCli, an `x509` subject may also contain commas.
 
-use crate::formats::text::{self, PERMISSIONS, java_split};
+use crate::formats::text::{self, java_split};
 use oxkeeper_driver::client::reply;
 use oxkeeper_driver::{Acl, Error};
+use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
 
 /// Parses an ACL.
@@ -34,7 +35,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Acl>, Vec<String>> {
 /// Formats an ACL as [`parse`] reads it.
 pub(crate) fn format(acl: &[Acl]) -> String {
     let entry =
-        |Acl { scheme, id, perms }: &Acl| format!("{scheme}:{id}:{}", text::permissions(*perms));
+        |Acl { scheme, id, perms }: &Acl| format!("{scheme}:{id}:{}", perms::letters(*perms));
     acl.iter().map(entry).collect::<Vec<_>>().join(",")
 }
 
@@ -65,7 +66,7 @@ pub(crate) fn split_digest(id: &str) -> (&str, Option<&str>) {
 
 /// Returns the bit of a permission's letter.
 pub(crate) fn permission(letter: char) -> Option<i32> {
-    PERMISSIONS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit)
+    perms::LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit)
 }
 
 /// Splits an entry into its scheme, id and permissions.

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
 use oxkeeper_proto::path::SYSTEM;
+use oxkeeper_proto::perms;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -131,7 +132,7 @@ pub fn data_json_field(data: Option<&[u8]>, is_base64: bool) -> (&'static str, V
 /// Formats an ACL as JSON.
 pub fn acl_json(acl: &[Acl]) -> Value {
     let entry = |Acl { scheme, id, perms }: &Acl| {
-        let perms = text::permissions(*perms);
+        let perms = perms::letters(*perms);
         json!({"scheme": scheme, "id": id, "perms": perms})
     };
     acl.iter().map(entry).collect()

@@ -30,22 +30,9 @@ pub(crate) fn stat(stat: &Stat, zone: &Zone) -> String {
     )
 }
 
-/// Formats permissions as letters, in zkCli's order.
-pub fn permissions(bits: i32) -> String {
-    PERMISSIONS.iter().filter(|(_, bit)| bits & bit != 0).map(|(letter, _)| *letter).collect()
-}
-
-pub(super) const PERMISSIONS: [(char, i32); 5] = [
-    ('c', perms::CREATE),
-    ('d', perms::DELETE),
-    ('r', perms::READ),
-    ('w', perms::WRITE),
-    ('a', perms::ADMIN),
-];
-
 /// Formats an entry of an ACL as two lines.
 pub(crate) fn acl_entry(entry: &Acl) -> String {
-    format!("'{},'{}\n: {}", entry.scheme, entry.id, permissions(entry.perms))
+    format!("'{},'{}\n: {}", entry.scheme, entry.id, perms::letters(entry.perms))
 }
 
 /// Splits a text as Java's `String.split` does: without empty pieces at the end, except for an

@@ -306,17 +306,7 @@ fn acl_text(acl: &[Acl<'_>]) -> String {
         text.push(':');
         text.push_str(entry.id.id.as_deref().unwrap_or("null"));
         text.push(':');
-
-        let letters = [
-            (perms::CREATE, 'c'),
-            (perms::DELETE, 'd'),
-            (perms::READ, 'r'),
-            (perms::WRITE, 'w'),
-            (perms::ADMIN, 'a'),
-        ];
-        text.extend(
-            letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter),
-        );
+        text.push_str(&perms::letters(entry.perms));
     }
     text
 }

@@ -12,7 +12,6 @@
 
 use super::barrier::{CacheKey, VisibilityBarrier, end_of, is_deletion};
 use super::value;
-use super::znode::permission_letters;
 use crate::operator::admin::AttachedServer;
 use crate::operator::client_admin::truncate;
 use crate::operator::limits::bypasses_acls;
@@ -434,7 +433,7 @@ fn acl_texts(acl: &AclList) -> Vec<String> {
         let identity = Identity::new(&entry.scheme, &entry.id);
         let name = truncate(user_name(&identity), MAX_LINE_CHARS);
         let mask = if &*entry.scheme == "digest" { ":x" } else { "" };
-        format!("{}:{name}{mask}:{}", entry.scheme, permission_letters(entry.perms))
+        format!("{}:{name}{mask}:{}", entry.scheme, perms::letters(entry.perms))
     };
     let ellipsis = (acl.len() > MAX_ACL_ENTRIES).then(|| "...".to_owned());
     acl.iter().take(MAX_ACL_ENTRIES).map(text).chain(ellipsis).collect()

@@ -115,9 +115,7 @@ pub(super) fn show(
         view,
         hex,
         acl: entries
-            .map(|entry| {
-                format!("{}:{}:{}", entry.scheme, entry.id, permission_letters(entry.perms))
-            })
+            .map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, perms::letters(entry.perms)))
             .collect(),
         child_count,
         matching: page.matching,
@@ -125,19 +123,4 @@ pub(super) fn show(
         children: page.names,
         child_marks,
     })
-}
-
-/// Returns permissions in the letters of zkCli.
-pub(super) fn permission_letters(bits: i32) -> String {
-    [
-        (perms::CREATE, 'c'),
-        (perms::DELETE, 'd'),
-        (perms::READ, 'r'),
-        (perms::WRITE, 'w'),
-        (perms::ADMIN, 'a'),
-    ]
-    .into_iter()
-    .filter(|(bit, _)| bits & bit != 0)
-    .map(|(_, letter)| letter)
-    .collect()
 }
