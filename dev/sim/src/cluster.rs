@@ -73,7 +73,7 @@ use oxkeeper_replica::core::{Input, LocalSessions};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::disk::sim::SimDisk;
-use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
+use oxkeeper_store::disk::{Disk as _, OpenMode, end_of_data};
 use oxkeeper_store::{DiskRef, OpenOptions};
 use oxkeeper_zab::{
     Config, DroppedProposals, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet,

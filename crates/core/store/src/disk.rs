@@ -358,29 +358,3 @@ pub(crate) fn end_before_padding(file: &dyn DiskFile) -> io::Result<u64> {
     }
     Ok(end)
 }
-
-/// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with
-/// a hole of 64 MiB, which need not be read. For simulated disks: a real log may be longer than the
-/// memory, and is read through [`crate::txn_log::reader`].
-#[cfg(feature = "sim")]
-pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u64)> {
-    let size = file.size()?;
-    let mut bytes = Vec::new();
-    let mut offset = 0;
-
-    while let Some(data) = file.next_data(offset)? {
-        if data >= size {
-            break;
-        }
-        let end = (data + DATA_STEP_BYTES).min(size);
-        bytes.resize(end as usize, 0);
-        let n = read_full(file, &mut bytes[data as usize..], data)?;
-        offset = data + n as u64;
-        if n == 0 {
-            break;
-        }
-    }
-
-    bytes.truncate(offset as usize);
-    Ok((bytes, size))
-}

@@ -327,12 +327,10 @@ impl Cluster {
         }
 
         // Most of a log is padding, so offsets are drawn from its data.
-        let used = disk
-            .open(path, OpenMode::Read)
-            .and_then(|file| read_without_trailing_hole(&*file))
-            .map_or(0, |(bytes, _)| bytes.len());
+        let used =
+            disk.open(path, OpenMode::Read).and_then(|file| end_of_data(&*file)).unwrap_or(0);
         let bit = 1 << random.below(8);
-        let offset = random.below(used.max(1) as u64);
+        let offset = random.below(used.max(1));
 
         // The record lists a promise as the next current epoch, so this change looks like the end
         // of a synchronisation (`docs/internals/lost-data.md`).

@@ -509,7 +509,7 @@ mod tests {
         metrics.record(|recorder| {
             recorder.add(Counter::ResponseBytes, 12);
             for ms in [0, 0, 1, 2] {
-                recorder.request_done(super::super::RequestKind::Read, ms);
+                recorder.requests_done(super::super::RequestKind::Read, ms, 1);
             }
             recorder.observe(Summary::FsyncTime, 4);
             recorder.observe_for_key(SummarySet::ReadPerNamespace, "words", 75);
@@ -577,7 +577,7 @@ mod tests {
         };
         let observe = |ms| {
             metrics.record(|recorder| {
-                (0..9).for_each(|_| recorder.request_done(super::super::RequestKind::Read, ms))
+                (0..9).for_each(|_| recorder.requests_done(super::super::RequestKind::Read, ms, 1))
             })
         };
         observe(3);

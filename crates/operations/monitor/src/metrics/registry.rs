@@ -552,14 +552,14 @@ mod tests {
                     for value in 0..1000 {
                         recorder.add(Counter::ResponseBytes, 3);
                         recorder.observe(Summary::FsyncTime, thread * 1000 + value);
-                        recorder.request_done(RequestKind::Read, value % 10);
+                        recorder.requests_done(RequestKind::Read, value % 10, 1);
                         recorder.observe_for_key(
                             SummarySet::ReadPerNamespace,
                             ["a", "b"][value as usize % 2],
                             5,
                         );
                     }
-                    recorder.request_done(RequestKind::Update, -1);
+                    recorder.requests_done(RequestKind::Update, -1, 1);
                 });
             }
         });
@@ -601,13 +601,13 @@ mod tests {
         let metrics = Metrics::new();
         let (one, two) = (metrics.recorder(), metrics.recorder());
         for recorder in [&one, &two] {
-            recorder.request_done(RequestKind::Update, 400);
+            recorder.requests_done(RequestKind::Update, 400, 1);
             recorder.batch().response_sizes(one_size(30));
             recorder.batch().packets_received(2);
             recorder.batch().packets_sent(3);
         }
         metrics.reset_server_stats();
-        one.request_done(RequestKind::Update, 4);
+        one.requests_done(RequestKind::Update, 4, 1);
         let reading = metrics.read();
         assert_eq!((reading.latency.count, reading.latency.max), (1, 4));
         assert_eq!((reading.packets_received, reading.packets_sent), (0, 0));
@@ -626,7 +626,7 @@ mod tests {
         for recorder in [&one, &two] {
             recorder.add(Counter::SnapCount, 1);
             recorder.observe_for_key(SummarySet::AckLatency, "1", 9);
-            recorder.request_done(RequestKind::Update, 4);
+            recorder.requests_done(RequestKind::Update, 4, 1);
             recorder.batch().response_sizes(one_size(30));
             recorder.batch().packets_received(2);
             recorder.batch().packets_sent(3);

@@ -267,7 +267,7 @@ mod tests {
         }
         assert!(!fresh.iter().any(|line| line.starts_with("learners ")));
         metrics.increment_lifetime_counter(LifetimeCounter::NonMtlsLocal);
-        metrics.record(|recorder| recorder.request_done(super::super::RequestKind::Read, 3));
+        metrics.record(|recorder| recorder.requests_done(super::super::RequestKind::Read, 3, 1));
         gauges
             .set(Gauge::ZnodeCount, 5)
             .set(Gauge::Learners, 0)

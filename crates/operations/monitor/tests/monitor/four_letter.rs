@@ -169,7 +169,7 @@ fn srvr_and_stat_match_zookeeper() {
     );
 
     let metrics = Metrics::new();
-    metrics.record(|recorder| recorder.request_done(RequestKind::Update, 30));
+    metrics.record(|recorder| recorder.requests_done(RequestKind::Update, 30, 1));
     metrics.reset();
     metrics.record(|recorder| {
         recorder.batch().packets_received(1);

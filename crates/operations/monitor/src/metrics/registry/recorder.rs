@@ -64,11 +64,6 @@ impl Recorder {
         }
     }
 
-    /// Counts an answered request and its latency.
-    pub fn request_done(&self, kind: RequestKind, latency_ms: i64) {
-        self.requests_done(kind, latency_ms, 1);
-    }
-
     /// Counts answered requests that had the same latency. A negative latency is ignored: the clock
     /// was set back.
     #[inline]
