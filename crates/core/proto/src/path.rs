@@ -119,6 +119,7 @@ fn invalid_bits(bytes: [u8; 8]) -> u64 {
 
 /// Splits a path into the parent's path and the last component. The parent of `/a` is the empty
 /// string, which also names the root.
+#[inline]
 pub fn split(path: &str) -> Option<(&str, &str)> {
     let slash = last_slash(path.as_bytes())?;
     Some((&path[..slash], &path[slash + 1..]))

@@ -6,12 +6,12 @@ use super::source::{NodeBytes, Source, TAIL_BYTES};
 use crate::memory::blocks::PrefaultRange;
 use crate::options::TreeOptions;
 use crate::tree::outliers::{self, OutlierKind};
-use crate::tree::{ROOT, charset, parent_cache, utf16_length};
+use crate::tree::{ROOT, charset, utf16_length};
 use crate::znode::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::znode::digest::{self, NodeDigest};
 use crate::znode::owners::{NO_OWNER, OwnerKind};
 use oxkeeper_proto::records::StatPersisted;
-use oxkeeper_proto::{Reader, Record as _, java_string};
+use oxkeeper_proto::{Reader, Record as _, java_string, path};
 use std::io;
 
 /// A piece is full when it has this many bytes of node records.
@@ -161,7 +161,7 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         let owner_kind = OwnerKind::of(stat.ephemeral_owner, self.options);
 
         // The first node must be the root, whose path is "". All later paths must contain a slash.
-        let (parent_path, name) = match (self.nodes, parent_cache::split(&path)) {
+        let (parent_path, name) = match (self.nodes, path::split(&path)) {
             (0, _) if path.is_empty() => ("", ""),
             (0, _) => return Err(LoadError::NoRoot),
             (_, None) => return Err(LoadError::BadPath(path.into_owned())),

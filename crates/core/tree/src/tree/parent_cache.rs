@@ -39,13 +39,6 @@ pub(crate) fn next_generation() -> u64 {
     LAST.fetch_add(1, Ordering::Relaxed) + 1
 }
 
-/// Splits a path at its last slash.
-#[inline]
-pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
-    let at = path::last_slash(path.as_bytes())?;
-    Some((&path[..at], &path[at + 1..]))
-}
-
 /// Returns the length of the common prefix. It compares eight bytes at a time, and then single
 /// bytes.
 pub(crate) fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
@@ -104,7 +97,7 @@ impl Tree {
     }
 
     fn find_on_cache_miss(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
-        let (parent_path, name) = split(path)?;
+        let (parent_path, name) = path::split(path)?;
         // The parent's path is "/" only for a path such as "//a", which is invalid. It must not be
         // resolved to a child of the root.
         if parent_path == "/" {

@@ -13,7 +13,6 @@ use crate::tree::charset;
 use crate::tree::mismatches::DigestMismatch;
 use crate::tree::node::stat_of;
 use crate::tree::outliers::{self, OutlierKind};
-use crate::tree::parent_cache;
 use crate::tree::quota;
 use crate::tree::{NewNode, ROOT, Tree, utf16_length};
 use crate::txn::change::{Change, ChangeSink, NoopSink};
@@ -69,7 +68,7 @@ pub struct SubResult {
 
 /// Splits a path into the parent's path and the name. The parent of a top-level node is "/".
 fn split(path: &str) -> Option<(&str, &str)> {
-    let (parent, name) = parent_cache::split(path)?;
+    let (parent, name) = path::split(path)?;
     Some((if parent.is_empty() { "/" } else { parent }, name))
 }
 

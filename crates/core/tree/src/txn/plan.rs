@@ -10,7 +10,6 @@
 use crate::tree::Tree;
 use crate::tree::mismatches::DigestMismatch;
 use crate::tree::node::NodeId;
-use crate::tree::parent_cache;
 use crate::txn::apply::{NewChild, NewData, NodePath, TxnStamp};
 use crate::txn::change::ChangeSink;
 use crate::znode::digest::NodeDigest;
@@ -19,7 +18,7 @@ use crate::znode::slots::NONE;
 use oxkeeper_proto::owner::{CONTAINER_OWNER, ttl_owner};
 use oxkeeper_proto::records::{Stat, TxnDigest, TxnHeader};
 use oxkeeper_proto::txn::{Creation, DIGEST_LENGTH, Effect, OpSummaries, OpSummary};
-use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid, path};
 use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -288,7 +287,7 @@ impl Tree {
 
     fn find_parent_of(&mut self, path: NodePath<'_>) -> Result<u32, ErrorCode> {
         let path = path.text();
-        let (parent, _) = parent_cache::split(&path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let (parent, _) = path::split(&path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         self.find_parent_for_write(parent).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -296,7 +295,7 @@ impl Tree {
     fn verify_slot(&self, known: &PlannedOp, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
         let path = match part.effect {
-            Effect::Create => parent_cache::split(&text).expect("a valid path").0,
+            Effect::Create => path::split(&text).expect("a valid path").0,
             _ => &text,
         };
 
@@ -319,7 +318,7 @@ impl Tree {
     /// data and Stat.
     fn verify_digests(&self, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
-        let parent = parent_cache::split(&text).map(|(parent, _)| parent);
+        let parent = path::split(&text).map(|(parent, _)| parent);
         for path in parent.into_iter().chain([&*text]) {
             let Some(node) = self.get(path) else { continue };
             let expected = self.digest_of(path, node.data(), &node.persisted());
