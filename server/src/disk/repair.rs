@@ -4,11 +4,12 @@ use crate::disk::last_committed;
 use crate::disk::snapshots::{Need, SnapshotRequests};
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock::wait_until;
 use crate::system::locks::unpoisoned;
 use oxkeeper_store::TxnLog;
 use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The timeout for each wait of a repair: for the transaction writer to begin a new log file or to
 /// pause, and for the tree to apply the logged transactions.
@@ -54,7 +55,7 @@ impl RepairHooks for ServerHooks<'_> {
         // that is waiting for its disk cannot pause, but it checks for roll requests while it
         // waits.
         drop(PausedWriter::acquire(self.dispatcher, Duration::ZERO));
-        if wait_until(|| !gate.must_roll()) { Ok(()) } else { Err(stalled()) }
+        if wait_until(TIMEOUT, || !gate.must_roll()) { Ok(()) } else { Err(stalled()) }
     }
 
     fn record_committed(&mut self) {
@@ -71,7 +72,7 @@ impl RepairHooks for ServerHooks<'_> {
             let through = unpoisoned(dispatcher.services.store.lock()).last_synced();
             let is_serving = || dispatcher.services.status.get().is_serving();
             let applied = || dispatcher.tree().last_zxid();
-            if wait_until(|| !is_serving() || Some(applied()) >= through) && is_serving() {
+            if wait_until(TIMEOUT, || !is_serving() || Some(applied()) >= through) && is_serving() {
                 return Ok(TreeState::Serving(applied()));
             }
             self.paused = Some(PausedWriter::acquire(dispatcher, TIMEOUT).ok_or_else(stalled)?);
@@ -91,18 +92,6 @@ impl RepairHooks for ServerHooks<'_> {
         self.snapshots.raise_urgency();
         self.snapshots.take(self.dispatcher, Need::Essential, |_| Ok(())).map(drop)
     }
-}
-
-/// Polls `is_done` until it returns true. Returns false if [`TIMEOUT`] passes first.
-fn wait_until(is_done: impl Fn() -> bool) -> bool {
-    let started = Instant::now();
-    while !is_done() {
-        if started.elapsed() > TIMEOUT {
-            return false;
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    true
 }
 
 fn stalled() -> io::Error {

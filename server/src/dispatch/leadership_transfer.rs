@@ -3,19 +3,18 @@
 //! a follower take over without an election.
 
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock::wait_until;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_replica::core::Input;
 use oxkeeper_zab::{AfterTransfer, Role};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a shutdown waits for outstanding client requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for the leadership transfer. The core has its own, shorter timeout, so
 /// this one matters only if the core is delayed by contention for its lock.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(8);
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The role requested for this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,16 +93,4 @@ pub(crate) fn before_stop(dispatcher: &Dispatcher) {
             warn!("Leadership transfer timed out; shutting down while still the leader");
         }
     }
-}
-
-/// Polls a condition, and returns whether it became true before the timeout.
-fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
-    let started = Instant::now();
-    while !is_done() {
-        if started.elapsed() > timeout {
-            return false;
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    true
 }

@@ -20,6 +20,18 @@ pub(crate) fn wall_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
+/// Polls a condition every millisecond, and returns whether it became true before the timeout.
+pub(crate) fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
+    while !is_done() {
+        if started.elapsed() > timeout {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    true
+}
+
 /// A clock for hot loops, which reads the wall clock only occasionally.
 #[derive(Default)]
 pub(crate) struct CachedClock {

@@ -6,7 +6,6 @@ use crate::operator::{health, membership};
 use crate::system::clock;
 use oxkeeper_monitor::admin::http::{Request, Response};
 use oxkeeper_monitor::health::{Health, Serving};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
 /// the same timeout.
@@ -21,9 +20,7 @@ pub(super) fn health_of(attached: Option<&AttachedServer>, request: &Request) ->
             let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
             health::check_for(&attached.dispatcher, audience)
         }
-        None => Health::starting(
-            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
-        ),
+        None => Health::starting(clock::wall_ms()),
     }
 }
 

@@ -10,6 +10,7 @@ use super::packet_buffer::PacketBuffer;
 use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
 use crate::peers::socket::transport::Transport;
 use crate::peers::timers::SYNC_CHECK_INTERVAL;
+use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_monitor::metrics::Metrics;
@@ -22,7 +23,6 @@ use oxkeeper_zab::{
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A learner with a longer queue is disconnected, and synchronised from the files when it
 /// reconnects. The limit is this large because a learner that receives or writes a snapshot reads
@@ -111,8 +111,7 @@ impl Link {
             history: message_tracker_size.map(PacketHistory::new),
         };
 
-        let established_ms =
-            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+        let established_ms = clock::wall_ms();
         Arc::new(Self {
             id,
             peer,
