@@ -23,8 +23,7 @@ use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::ensemble::hosts_of;
 use oxkeeper_config::{
-    EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, Failure,
-    MetricsProvider, ServerConfig,
+    EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, Failure, MetricsProvider, ServerConfig,
 };
 use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::health::Usage;
@@ -137,10 +136,7 @@ fn load_admin_certificates(config: &ServerConfig) -> Result<Option<()>, Failure>
 fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let options = sasl::scheme_options(config, &Metrics::new())?;
     let has_files = options.sasl.is_some() || options.session_secret.is_some();
-    Schemes::new(&options).map_err(|error| Failure {
-        exit_code: EXIT_INVALID_INVOCATION,
-        message: error.to_string(),
-    })?;
+    Schemes::new(&options).map_err(Failure::invalid)?;
     Ok(has_files.then_some(()))
 }
 

@@ -16,7 +16,7 @@ use oxkeeper_auth::{
     Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Identity, Mechanism,
     MechanismFactory, Sasl, SchemeOptions, SessionSecret,
 };
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
+use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_java_text::{bounded, system};
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
@@ -94,7 +94,7 @@ pub(crate) fn scheme_options_with_registry(
 fn check_sasl_is_optional(config: &ServerConfig) -> Result<(), Failure> {
     let security = &config.security;
     if security.enforced_schemes.iter().flatten().any(|scheme| scheme == "sasl") {
-        return Err(invalid_option(
+        return Err(Failure::invalid(
             "SASL authentication is required for clients but not configured; set \
              -Djava.security.auth.login.config to a JAAS file with a Server section",
         ));
@@ -139,11 +139,11 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
 
     let Some(path) = &config.security.session_secret_file else { return Ok(None) };
     let refuse = |cause: String| {
-        invalid_option(&format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
+        Failure::invalid(format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
     };
 
     let secret = bounded::read(path).map_err(|error| {
-        invalid_option(&unreadable("oxkeeper.session.secretFile", path, &error))
+        Failure::invalid(unreadable("oxkeeper.session.secretFile", path, &error))
     })?;
     let secret =
         secret.strip_suffix(b"\r\n").or_else(|| secret.strip_suffix(b"\n")).unwrap_or(&secret);
@@ -249,7 +249,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     let Some(path) = file.map(Path::new) else { return Ok(()) };
     match bounded::read(path) {
         Err(error) if !kerberos_settings(config).has_realm_and_kdc() => {
-            Err(invalid_option(&unreadable(OPTION, path, &error)))
+            Err(Failure::invalid(unreadable(OPTION, path, &error)))
         }
         _ => Ok(()),
     }
@@ -394,7 +394,7 @@ fn sasl_scheme(config: &ServerConfig, acceptor: Option<&Acceptor>) -> Result<Sas
 
     let rules = PrincipalRules::parse(&options.auth_to_local_rules, &realm, unmapped);
     let mut rules = rules.map_err(|error| {
-        invalid_option(&format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
+        Failure::invalid(format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
     })?;
     rules.removes_host = options.removes_host;
     rules.removes_realm = options.removes_realm;
@@ -452,10 +452,6 @@ fn unmapped_policy(config: &ServerConfig) -> UnmappedPolicy {
         );
     }
     policy
-}
-
-fn invalid_option(message: &str) -> Failure {
-    Failure { exit_code: EXIT_INVALID_INVOCATION, message: message.to_owned() }
 }
 
 /// The DIGEST-MD5 mechanism for clients.

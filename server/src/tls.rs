@@ -4,7 +4,7 @@
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, EnsembleConfig, Failure, ServerConfig};
+use oxkeeper_config::{EnsembleConfig, Failure, ServerConfig};
 use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
@@ -57,7 +57,7 @@ impl ClientContext {
 /// An option that cannot be honoured.
 pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure> {
     let texts = &config.security.tls.0;
-    Options::read(family, &|name| texts.get(name).cloned()).map_err(|error| invalid_option(&error))
+    Options::read(family, &|name| texts.get(name).cloned()).map_err(Failure::invalid)
 }
 
 /// Loads the stores, and reloads them on change for as long as the context is alive. If new files
@@ -67,7 +67,7 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
 /// The files or options would make every handshake fail. The message is one line with the option,
 /// the file, the cause and the remedy.
 pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
-    let context = Arc::new(Context::open(options, side).map_err(|error| invalid_option(&error))?);
+    let context = Arc::new(Context::open(options, side).map_err(Failure::invalid)?);
     log_remarks(&context);
     // Log expiring certificates and file problems when the context is opened, so that `oxkeeper
     // preflight`, which runs no health checks, shows them too.
@@ -145,10 +145,6 @@ fn log_remarks(context: &Context) {
 
 fn lock() -> MutexGuard<'static, WatchedContexts> {
     unpoisoned(WATCHED.lock())
-}
-
-fn invalid_option(error: &oxkeeper_tls::OptionError) -> Failure {
-    Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
 }
 
 /// Polls the files until the process exits. The thread holds nothing that a shutdown must wait for.

@@ -14,7 +14,7 @@ use oxkeeper_java_text::{bounded, jvm};
 
 use super::security_settings::{self, SecuritySetting};
 use super::table::{self, Status};
-use super::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, Notice, rows};
+use super::{Failure, Notice, rows};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
 pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [[--config] zoo.cfg]
@@ -334,11 +334,8 @@ pub fn parse(
     let mut request = Request::from_environment(variable);
     let mut words = Vec::new();
     let mut files = Vec::new();
-    let mut arguments =
-        jvm::expand_argument_files(arguments.into_iter().collect()).map_err(|error| Failure {
-            exit_code: EXIT_UNEXPECTED_ERROR,
-            message: error.to_string(),
-        })?;
+    let mut arguments = jvm::expand_argument_files(arguments.into_iter().collect())
+        .map_err(|error| Failure::unexpected(error.to_string()))?;
 
     // Scripts call this binary in place of `java`, so any JVM flag is accepted before the main
     // class.
@@ -409,10 +406,7 @@ fn help_or_version(flag: &str) -> Option<Invocation> {
 
 /// Returns the error for a wrong invocation: the reason and the usage.
 pub(super) fn usage_error(reason: &str) -> Failure {
-    Failure {
-        exit_code: EXIT_INVALID_INVOCATION,
-        message: format!("Invalid arguments: {reason}\n{USAGE}"),
-    }
+    Failure::invalid(format!("Invalid arguments: {reason}\n{USAGE}"))
 }
 
 /// Parses `-Dkey=value` or `-Dkey`. Returns `None` for any other argument.

@@ -14,6 +14,7 @@ use crate::rows;
 use log::{info, warn};
 use oxkeeper_java_text::bounded;
 use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_kernel::files::{directory_of, with_suffix};
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::disk::atomic_file::write_atomically;
 use oxkeeper_store::names::MEMBERS;
@@ -171,9 +172,9 @@ impl DynamicFiles {
 
     /// Renames a proposal that an earlier run left behind, so that it is ignored but not lost.
     fn set_next_aside(&self) {
-        let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
+        let next = with_suffix(&self.config_file, DynamicConfigFiles::NEXT);
         if next.exists() {
-            let aside = sibling_path(&next, ".aside");
+            let aside = with_suffix(&next, ".aside");
             match fs::rename(&next, &aside) {
                 Ok(()) => warn!(
                     "Renamed stale proposed configuration {} to {}",
@@ -212,10 +213,10 @@ impl DynamicFiles {
     fn execute(&self, step: ConfigFileStep) -> io::Result<()> {
         match step {
             ConfigFileStep::Replace { suffix, text } => {
-                replace(&sibling_path(&self.config_file, &suffix), text.as_bytes())
+                replace(&with_suffix(&self.config_file, &suffix), text.as_bytes())
             }
             ConfigFileStep::Point { suffix, has_client_port } => {
-                let dynamic = fs::canonicalize(sibling_path(&self.config_file, &suffix))?;
+                let dynamic = fs::canonicalize(with_suffix(&self.config_file, &suffix))?;
                 // If zoo.cfg is a symlink, its target is replaced, so that the symlink is
                 // preserved.
                 let config_file = fs::canonicalize(&self.config_file)?;
@@ -224,7 +225,7 @@ impl DynamicFiles {
                 replace(&config_file, &text)
             }
             ConfigFileStep::RemoveNext => {
-                let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
+                let next = with_suffix(&self.config_file, DynamicConfigFiles::NEXT);
                 // On a read-only file system, `remove_file` fails even if the file does not exist.
                 if next.exists() { fs::remove_file(next) } else { Ok(()) }
             }
@@ -247,7 +248,7 @@ impl DynamicFiles {
 /// Copies zoo.cfg to `<zoo.cfg>.bak`, as Java does. Call it for a zoo.cfg with `server.N` lines,
 /// before a reconfiguration removes these lines from it.
 pub fn back_up_static_config(config_file: &Path) {
-    let backup = sibling_path(config_file, BACKUP_SUFFIX);
+    let backup = with_suffix(config_file, BACKUP_SUFFIX);
     let copied =
         bounded::read(config_file).and_then(|text| replace_like(&backup, &text, config_file));
     if let Err(failure) = copied {
@@ -257,7 +258,7 @@ pub fn back_up_static_config(config_file: &Path) {
 
 /// Returns the server list in `<zoo.cfg>.bak`, if that file has a valid one.
 fn read_backup(config_file: &Path) -> Option<Config> {
-    let text = bounded::read(sibling_path(config_file, BACKUP_SUFFIX)).ok()?;
+    let text = bounded::read(with_suffix(config_file, BACKUP_SUFFIX)).ok()?;
     let entries = properties::parse(&text).ok()?;
 
     // As in zoo.cfg, the last entry with a key applies.
@@ -267,13 +268,6 @@ fn read_backup(config_file: &Path) -> Option<Config> {
         .filter(|(key, _)| is_quorum_key(key))
         .collect();
     Config::from_entries(lines).ok().filter(|config| !config.members.is_empty())
-}
-
-/// Returns the path of `config_file` with `suffix` appended to its name.
-pub(super) fn sibling_path(config_file: &Path, suffix: &str) -> PathBuf {
-    let mut name = config_file.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
 }
 
 /// Returns the text of zoo.cfg without the entries that have moved to the file `dynamic`, and with
@@ -370,7 +364,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Replaces a file durably. If `model` exists, the file gets its permissions and, from root, its
 /// owner: zoo.cfg may have passwords, and the service user must still be able to read it.
 fn replace_like(path: &Path, bytes: &[u8], model: &Path) -> io::Result<()> {
-    let temporary = sibling_path(path, TEMPORARY_SUFFIX);
+    let temporary = with_suffix(path, TEMPORARY_SUFFIX);
 
     // The service user could have placed a symlink at this path, and a server that runs as root
     // must not write through it. So the path is removed, and `create_new` refuses any file that
@@ -392,7 +386,7 @@ fn replace_like(path: &Path, bytes: &[u8], model: &Path) -> io::Result<()> {
 
 /// Returns the advice for an unreadable file, if a failed rename has left only its new version.
 pub(crate) fn lost_file_advice(path: &Path) -> String {
-    let temporary = sibling_path(path, TEMPORARY_SUFFIX);
+    let temporary = with_suffix(path, TEMPORARY_SUFFIX);
     if path.exists() || !temporary.exists() {
         return String::new();
     }
@@ -407,11 +401,6 @@ pub(super) fn read_recorded_membership(path: &Path) -> Stored<MembershipRecord> 
 /// Whether this process may create files in a directory.
 pub(super) fn is_writable(directory: &Path) -> bool {
     rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_ok()
-}
-
-/// Returns the directory that contains a file, which is `.` for a bare file name.
-pub(super) fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]
@@ -435,7 +424,7 @@ mod tests {
 
         back_up_static_config(&config_file);
 
-        let backup = fs::metadata(sibling_path(&config_file, BACKUP_SUFFIX)).unwrap();
+        let backup = fs::metadata(with_suffix(&config_file, BACKUP_SUFFIX)).unwrap();
         assert_eq!(backup.mode() & 0o777, 0o640);
     }
 
@@ -445,7 +434,7 @@ mod tests {
         let config_file = directory.path().join("zoo.cfg");
         let other = directory.path().join("other");
         fs::write(&other, "kept").unwrap();
-        std::os::unix::fs::symlink(&other, sibling_path(&config_file, TEMPORARY_SUFFIX)).unwrap();
+        std::os::unix::fs::symlink(&other, with_suffix(&config_file, TEMPORARY_SUFFIX)).unwrap();
 
         replace(&config_file, b"new").unwrap();
 
@@ -636,7 +625,7 @@ mod tests {
         assert_eq!(read_backup(&config_file), None);
 
         for text in ["dynamicConfigFile=zoo.cfg.dynamic.1f\n", "server.1=a\n", "server.1=\\u12"] {
-            fs::write(sibling_path(&config_file, BACKUP_SUFFIX), text).unwrap();
+            fs::write(with_suffix(&config_file, BACKUP_SUFFIX), text).unwrap();
             assert_eq!(read_backup(&config_file), None, "{text}");
         }
     }
@@ -647,7 +636,7 @@ mod tests {
         let path = directory.path().join("zoo.cfg");
         assert_eq!(lost_file_advice(&path), "");
 
-        fs::write(sibling_path(&path, TEMPORARY_SUFFIX), "new").unwrap();
+        fs::write(with_suffix(&path, TEMPORARY_SUFFIX), "new").unwrap();
         assert!(lost_file_advice(&path).ends_with("zoo.cfg.oxkeeper-new"));
 
         fs::write(&path, "old").unwrap();

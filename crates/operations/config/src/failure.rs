@@ -31,6 +31,11 @@ impl Failure {
         Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
     }
 
+    /// Creates a failure with [`EXIT_INVALID_INVOCATION`].
+    pub fn invalid(message: impl Display) -> Self {
+        Self { exit_code: EXIT_INVALID_INVOCATION, message: message.to_string() }
+    }
+
     /// Returns a closure for `map_err` that prefixes the error with `context`.
     pub fn with_context<E: Display>(context: &'static str) -> impl Fn(E) -> Self {
         move |error| Self::unexpected(format!("{context}: {error}"))

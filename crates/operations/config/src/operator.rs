@@ -1,6 +1,6 @@
 //! Typed options of the AdminServer, the metrics provider, the server log and the audit log.
 
-use crate::{EXIT_INVALID_INVOCATION, Failure};
+use crate::Failure;
 use oxkeeper_tls::ClientAuth;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -117,12 +117,10 @@ impl AdminConfig {
         match (self.force_https || self.port_unification, self.need_client_auth) {
             (true, true) => Ok(Some(ClientAuth::Need)),
             (true, false) => Ok(Some(ClientAuth::None)),
-            (false, true) => Err(Failure {
-                exit_code: EXIT_INVALID_INVOCATION,
-                message: "admin.needClientAuth=true requires TLS on the AdminServer port; add \
-                          admin.forceHttps=true"
-                    .to_owned(),
-            }),
+            (false, true) => Err(Failure::invalid(
+                "admin.needClientAuth=true requires TLS on the AdminServer port; add \
+                          admin.forceHttps=true",
+            )),
             (false, false) => Ok(None),
         }
     }

@@ -1,6 +1,7 @@
 //! Creates empty data directories, as zkServer-initialize.sh does.
 
 use crate::Failure;
+use oxkeeper_kernel::files::directory_of;
 use oxkeeper_store::store::{INITIALIZE, check_no_log_writer};
 use oxkeeper_store::{Directories, Disk as _, RealDisk};
 use std::fs;
@@ -115,8 +116,7 @@ fn create_durably(directory: &Path, create: fn(&Path) -> io::Result<()>) -> io::
 /// # Errors
 /// The file system returns an error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    RealDisk.sync_directory(parent.unwrap_or(Path::new(".")))
+    RealDisk.sync_directory(directory_of(path))
 }
 
 fn create_file(path: &Path, text: &str) -> Result<(), Failure> {

@@ -25,8 +25,6 @@ pub mod txnlog;
 pub use access::is_world_readable;
 pub use oxkeeper_base::failure::Failure;
 
-use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR};
-
 /// Receives the number of bytes that long work has just read or copied.
 pub type OnProgress<'a> = &'a dyn Fn(u64);
 

@@ -129,7 +129,7 @@ fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Lists the files in whose names `zxid` finds a zxid, sorted by that zxid.
-fn list(
+pub(crate) fn list(
     disk: &DiskRef,
     directory: &Path,
     zxid: fn(&str) -> Option<Zxid>,

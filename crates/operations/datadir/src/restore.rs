@@ -13,6 +13,7 @@ pub use snapshot_file::SnapshotFile;
 
 use crate::access::{CopyDisk, Owner, Readers};
 use crate::corruption::inspect_live_log;
+use crate::purge;
 use crate::snapshot::{Snapshot, first_exact_zxid, load_from_disk, verify};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
@@ -631,13 +632,8 @@ fn list(
     is_plain: fn(&str) -> bool,
     zxid: fn(&str) -> Option<Zxid>,
 ) -> Result<Vec<DataFile>, Failure> {
-    let entries = disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
-    let found = entries.into_iter().filter(|entry| is_plain(&entry.name));
-    let mut found: Vec<DataFile> = found
-        .filter_map(|entry| Some(DataFile { zxid: zxid(&entry.name)?, name: entry.name }))
-        .collect();
-    found.sort_by_key(|log| log.zxid);
-    Ok(found)
+    let found = purge::list(disk, directory, zxid)?.into_iter().filter(|(_, name)| is_plain(name));
+    Ok(found.map(|(zxid, name)| DataFile { zxid, name }).collect())
 }
 
 /// Returns whether the directories contain a snapshot or a transaction log.

@@ -3,7 +3,7 @@
 mod totals;
 
 use self::totals::Totals;
-use crate::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
+use crate::Failure;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{SessionId, Zxid, java_string};
@@ -85,13 +85,10 @@ fn zxid_in_name(path: &Path) -> Option<Zxid> {
 }
 
 fn corrupt(path: &Path, reason: &str) -> Failure {
-    Failure {
-        exit_code: EXIT_UNEXPECTED_ERROR,
-        message: format!(
-            "{} is corrupt or not a snapshot: {reason}. Use another snapshot",
-            path.display()
-        ),
-    }
+    Failure::unexpected(format!(
+        "{} is corrupt or not a snapshot: {reason}. Use another snapshot",
+        path.display()
+    ))
 }
 
 /// Reads the sessions in the order of the file, which the tree does not keep. Java prints them in
@@ -240,7 +237,7 @@ pub fn require_file(name: &str) -> Result<(), Failure> {
             Ok(_) => return Ok(()),
         },
     };
-    Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message })
+    Err(Failure::usage(message))
 }
 
 /// The result of [`verify`].

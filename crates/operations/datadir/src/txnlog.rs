@@ -3,7 +3,8 @@
 
 use crate::corruption::inspect_live_log;
 use crate::txn_text::line;
-use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
+use crate::{Calendar, Failure};
+use oxkeeper_kernel::files::with_suffix;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::disk::{Disk as _, OpenMode, RealDisk};
@@ -15,7 +16,7 @@ use oxkeeper_store::recovery::follows;
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::borrow::Cow;
 use std::io::{self, BufRead, BufWriter, Seek as _, SeekFrom, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Size to which Java pads a log with zeros (`zookeeper.preAllocSize`).
 const PADDING_BYTES: u64 = 64 << 20;
@@ -102,10 +103,7 @@ impl<'p> LogFile<'p> {
             )));
         }
         if !self.is_log() {
-            return Err(Failure {
-                exit_code: EXIT_INVALID_INVOCATION,
-                message: format!("Invalid magic number for {}", self.name()),
-            });
+            return Err(Failure::usage(format!("Invalid magic number for {}", self.name())));
         }
 
         let version = i32::from_be_bytes(header[4..8].try_into().expect("four bytes"));
@@ -169,10 +167,7 @@ impl<'p> LogFile<'p> {
 
 /// Returns Java's error for a record without an end mark.
 fn partial() -> Failure {
-    Failure {
-        exit_code: EXIT_UNEXPECTED_ERROR,
-        message: "Last transaction was partial.".to_owned(),
-    }
+    Failure::unexpected("Last transaction was partial.")
 }
 
 fn text(payload: &[u8], calendar: &dyn Calendar) -> Result<String, Failure> {
@@ -554,10 +549,4 @@ pub fn verify_strictly(path: &Path) -> Result<Verdict, Failure> {
         verdict.note = None;
     }
     Ok(verdict)
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }

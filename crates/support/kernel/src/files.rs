@@ -13,10 +13,22 @@ pub use calls::{
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A pipe that polls as writable accepts this many bytes without blocking, and in one piece.
 pub const ATOMIC_PIPE_BYTES: usize = libc::PIPE_BUF;
+
+/// Returns the directory that contains a file, which is `.` for a bare file name.
+pub fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Returns the path with `suffix` appended to its name.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
 
 /// Renames the complete file `temporary` to `path`. On an SMB share, a rename onto an open file
 /// deletes that file and then fails, so the caller must not remove `temporary` afterwards.

@@ -12,7 +12,7 @@ use crate::system::clock;
 use crate::tls::ClientContext;
 use log::{info, warn};
 use oxkeeper_auth::Schemes;
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, MetricsProvider, ServerConfig};
+use oxkeeper_config::{Failure, MetricsProvider, ServerConfig};
 use oxkeeper_ledger::writer::ReplayStats;
 use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
@@ -112,10 +112,7 @@ fn open_schemes(
     let (options, sasl_registry) = sasl::scheme_options_with_registry(config, metrics)?;
     sasl::kerberos_watch::start()
         .map_err(Failure::with_context("cannot start the Kerberos threads"))?;
-    let schemes = Schemes::new(&options).map_err(|error| Failure {
-        exit_code: EXIT_INVALID_INVOCATION,
-        message: error.to_string(),
-    })?;
+    let schemes = Schemes::new(&options).map_err(Failure::invalid)?;
     Ok((Arc::new(schemes), sasl_registry))
 }
 

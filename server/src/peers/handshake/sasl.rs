@@ -7,7 +7,7 @@ use crate::sasl::{
 };
 use log::info;
 use oxkeeper_config::ensemble::{EnsembleConfig, QuorumSaslOptions};
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
+use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_kerberos::{Kerberos, KerberosError};
 use oxkeeper_sasl::{
     DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, Login, Members,
@@ -186,7 +186,7 @@ fn check_digest_allowed(config: &ServerConfig, jaas_file: &Path) -> Result<(), F
                  fips-mode=false, or use Kerberos",
                 jaas_file.display()
             );
-            return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
+            return Err(Failure::invalid(message));
         }
         Some(_) => {}
         None => info!(
@@ -245,13 +245,12 @@ impl Sections<'_> {
             }
         })?;
 
-        initiator.ok_or_else(|| Failure {
-            exit_code: EXIT_INVALID_INVOCATION,
-            message: format!(
+        initiator.ok_or_else(|| {
+            Failure::invalid(format!(
                 "quorum.auth.kerberos.servicePrincipal={service_principal} is invalid; allowed: \
                  service/host, or service/{ANY_HOST} for the host of each member, with or without \
                  @REALM"
-            ),
+            ))
         })
     }
 }

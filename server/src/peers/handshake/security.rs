@@ -3,7 +3,7 @@
 use super::sasl::QuorumSasl;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ensemble::LinkTlsOptions;
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
+use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -123,7 +123,7 @@ fn check_own_hostnames(config: &ServerConfig, context: &Context) -> Result<(), F
              certificate has, set that option to true",
             hostname_mismatch_text(&mismatch)
         );
-        return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
+        return Err(Failure::invalid(message));
     }
 
     for mismatch in &context.hostname_mismatches() {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use oxkeeper_zab::{Member, Sid};
 
 use super::{Loader, PartialConfig, PortSource};
-use crate::{EXIT_INVALID_INVOCATION, Failure, rows};
+use crate::{Failure, rows};
 
 /// The client port of a server without a configuration.
 const DEFAULT_PORT: u16 = 2181;
@@ -91,7 +91,7 @@ impl Installation {
              To start a separate server on another port: oxkeeper PORT DATADIR\n\
              To list the commands: oxkeeper --help"
         );
-        Failure { exit_code: EXIT_INVALID_INVOCATION, message }
+        Failure::invalid(message)
     }
 }
 

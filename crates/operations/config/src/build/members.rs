@@ -4,6 +4,7 @@
 //! directory. It is newer than the files next to zoo.cfg if those could not be written, or have
 //! been reset.
 
+use oxkeeper_kernel::files::directory_of;
 use std::path::Path;
 
 use oxkeeper_java_text::{bounded, properties};
@@ -93,7 +94,7 @@ impl Loader {
         data_dir: &Path,
     ) -> Config {
         let version = files.version;
-        let files_directory = dynamic::directory_of(config_file).to_owned();
+        let files_directory = directory_of(config_file).to_owned();
         let path = data_dir.join("version-2").join(MembershipRecord::NAME);
         let stored = dynamic::read_recorded_membership(&path);
         let is_record_corrupt = matches!(stored, Stored::Corrupt);

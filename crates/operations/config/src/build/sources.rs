@@ -2,6 +2,7 @@
 //! arguments, with ZooKeeper's precedence. Warns about unknown and misplaced keys.
 
 use crate::ServerConfig;
+use oxkeeper_kernel::files::with_suffix;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use oxkeeper_zab::{Config, DynamicConfigFiles};
 use super::{Loader, Origin, Setting};
 use crate::args::{self, Request};
 use crate::table::{self, OptionRow, Scope};
-use crate::{EXIT_INVALID_INVOCATION, Failure, dynamic, mask_key, rows, secrets};
+use crate::{Failure, mask_key, rows, secrets};
 
 impl Loader {
     /// Sets up the standalone server that runs when there is no configuration at all.
@@ -325,7 +326,7 @@ impl Loader {
     /// shutdown. As in ZooKeeper, an unreadable file is ignored, but an invalid configuration in it
     /// is an error.
     fn read_last_seen(&mut self, config_file: &Path) {
-        let path = dynamic::sibling_path(config_file, DynamicConfigFiles::NEXT);
+        let path = with_suffix(config_file, DynamicConfigFiles::NEXT);
         if !path.exists() {
             return;
         }
@@ -374,22 +375,21 @@ fn read_properties(
     path: &Path,
     content: Option<&[u8]>,
 ) -> Result<(Vec<u8>, Vec<properties::Entry>), Failure> {
-    let refuse = |message: String| Failure { exit_code: EXIT_INVALID_INVOCATION, message };
     let bytes = content
         .map_or_else(|| bounded::read(path), |content| Ok(content.to_vec()))
         .map_err(|error| {
             let advice = crate::dynamic::lost_file_advice(path);
-            refuse(format!("{} cannot be read: {error}{advice}", path.display()))
+            Failure::invalid(format!("{} cannot be read: {error}{advice}", path.display()))
         })?;
 
     if properties::is_utf16(&bytes) {
-        return Err(refuse(format!(
+        return Err(Failure::invalid(format!(
             "{} is saved as UTF-16 and cannot be read: save it as UTF-8 without a byte order mark",
             path.display()
         )));
     }
 
     let entries = properties::parse(&bytes)
-        .map_err(|error| refuse(format!("{}:{}: {error}", path.display(), error.line)))?;
+        .map_err(|error| Failure::invalid(format!("{}:{}: {error}", path.display(), error.line)))?;
     Ok((bytes, entries))
 }

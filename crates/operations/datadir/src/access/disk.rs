@@ -2,6 +2,7 @@
 
 use super::Readers;
 use oxkeeper_kernel::create;
+use oxkeeper_kernel::files::directory_of;
 use oxkeeper_store::disk::{Disk, DiskFile, Entry, FileRef, Identity, Lock, OpenMode};
 use oxkeeper_store::{RealDisk, names};
 use rustix::fs::{Mode, OFlags, RawMode, openat};
@@ -76,13 +77,9 @@ impl CopyDisk {
     }
 }
 
-fn parent_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 fn open_parent(path: &Path) -> io::Result<File> {
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(rustix::fs::open(parent_of(path), flags, Mode::empty())?.into())
+    Ok(rustix::fs::open(directory_of(path), flags, Mode::empty())?.into())
 }
 
 impl Disk for CopyDisk {
@@ -93,7 +90,7 @@ impl Disk for CopyDisk {
 
         // The parent of a `version-2` is a data directory too. Other parents hold no copies, and
         // other users may need to pass through them.
-        let parent = parent_of(directory);
+        let parent = directory_of(directory);
         if directory.ends_with(names::VERSION_DIRECTORY) {
             self.create_directories(parent)?;
         } else {

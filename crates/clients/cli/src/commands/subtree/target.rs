@@ -1,6 +1,7 @@
 //! The file that `export` writes. An existing file is replaced only when the new one is complete.
 
 use crate::terminal::files;
+use oxkeeper_kernel::files::{directory_of, with_suffix};
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
@@ -71,14 +72,13 @@ impl Drop for Target {
 }
 
 fn create_temporary(path: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".unfinished");
+    let temporary = with_suffix(path, ".unfinished");
 
     // Do not reuse the temporary file of an earlier export: it may have a more permissive mode, or
     // be a symbolic link.
     let _ = fs::remove_file(&temporary);
     let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
-    Ok((file, temporary.into()))
+    Ok((file, temporary))
 }
 
 /// Copies the group and the mode. A different group gets only the access that everyone had.
@@ -92,8 +92,7 @@ fn copy_access(existing: &Metadata, file: &File) -> io::Result<()> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    match File::open(parent.unwrap_or(Path::new("."))).and_then(|parent| parent.sync_all()) {
+    match File::open(directory_of(path)).and_then(|parent| parent.sync_all()) {
         // A write-only directory cannot be opened for fsync, so sync all file systems instead.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             rustix::fs::sync();

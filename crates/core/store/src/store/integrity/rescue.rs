@@ -6,6 +6,7 @@ use crate::disk::{Directories, Disk as _, DiskRef, RealDisk, Stored};
 use crate::names::{self, Compression};
 use crate::snapshot::{SnapshotFile, SnapshotWriter};
 use crate::store::Store;
+use oxkeeper_kernel::files::with_suffix;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -82,16 +83,11 @@ impl RescueSnapshot {
     /// # Errors
     /// When the disk fails.
     pub fn give_up(&self) -> io::Result<()> {
-        let with_suffix = |suffix: &str| {
-            let mut name = self.path.clone().into_os_string();
-            name.push(suffix);
-            PathBuf::from(name)
-        };
-        let mut aside = with_suffix(".given-up");
+        let mut aside = with_suffix(&self.path, ".given-up");
         let mut copies = 1;
         while RealDisk.exists(&aside)? {
             copies += 1;
-            aside = with_suffix(&format!(".given-up-{copies}"));
+            aside = with_suffix(&self.path, &format!(".given-up-{copies}"));
         }
 
         RealDisk.rename(&self.path, &aside)?;
