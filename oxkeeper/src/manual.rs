@@ -206,8 +206,22 @@ fn describe_option(page: &mut Roff, row: &OptionRow) {
     describe(
         page,
         vec![bold(row.name), roman(format!("  ({})", notes.join("; ")))],
-        &format!("{}{status}", row.effect),
+        &without_links(&format!("{}{status}", row.effect)),
     );
+}
+
+/// Replaces each Markdown link by its text.
+fn without_links(markdown: &str) -> String {
+    let mut text = String::new();
+    let mut rest = markdown;
+    while let Some((before, after)) = rest.split_once("](")
+        && let Some((plain, label)) = before.rsplit_once('[')
+        && let Some((_, following)) = after.split_once(')')
+    {
+        text.extend([plain, label]);
+        rest = following;
+    }
+    text + rest
 }
 
 #[cfg(test)]
@@ -223,6 +237,7 @@ mod tests {
         for row in table::rows() {
             assert!(options.contains(row.name), "{}", row.name);
         }
+        assert!(!options.contains("](") && options.contains("See its effects."));
         let cli = text(cli_page());
         for word in ["-server", "--value", "getAllChildrenNumber", "-waitforconnection"] {
             assert!(cli.contains(word), "{word}");

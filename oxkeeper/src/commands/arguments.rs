@@ -541,8 +541,9 @@ pub(super) fn reload(command: Command) -> Command {
         .after_help(
             "Checks that the server supports reloading, sends it SIGUSR2, and waits for the \
              result. Run it as root or as the server's user, inside the server's container if it \
-             has one. Exit codes: 0 reloaded; 1 invalid configuration, binary or data files, so \
-             do not restart; 3 a restart is required; 4 no such process, or permission denied; 5 \
+             has one. Exit codes: 0 reloaded; 1 invalid configuration, binary or data files, a \
+             leadership transfer that timed out, or an unusable certificate on the leader, so do \
+             not restart; 3 a restart is required; 4 no such process, or permission denied; 5 \
              the server has not resumed serving, or reported no result. After 1 and 3 the server \
              keeps running unchanged.",
         )

@@ -131,4 +131,39 @@ options! {
         scope: FileOrProperty, kind: Bool,
         status: Ignored(OBSERVERS_SYNC),
     }
+
+    /// Servers add and remove themselves, so that the voters follow the `server.N` lines of the
+    /// servers that started last. New servers found an ensemble only together with the lowest
+    /// listed id. Implies `reconfigEnabled`; zoo.cfg is never rewritten. The Helm chart sets it.
+    /// (Oxkeeper only.)
+    "oxkeeper.autoReconfig" as AUTO_RECONFIG: bool => {
+        scope: File, kind: StrictBool, default: "false",
+        status: EnsembleOnly(ByKey),
+    }
+
+    /// With `oxkeeper.autoReconfig`, how long after its start an empty server waits for all listed
+    /// voters, one of which may have the data. By default it waits without a limit, and 0 disables
+    /// the wait. After a limit, a majority may found an empty ensemble, even if the missing server
+    /// has the only copy of the data. (Oxkeeper only.)
+    "oxkeeper.bootstrapTimeoutMs" as BOOTSTRAP_TIMEOUT: i64 => {
+        scope: File, kind: Int { min: -1, max: i32::MAX as i64 }, default: "-1", unit: "ms",
+        status: EnsembleOnly(Set(|m, v| m.bootstrap_timeout_ms = u64::try_from(v.int()).ok())),
+    }
+
+    /// With `oxkeeper.autoReconfig`, a file with the wanted number of voters, read four times a
+    /// second. Servers beyond that number leave the voters at once, and the others remain voters
+    /// when they restart. Without it, each server after the third leaves while it is stopped.
+    /// (Oxkeeper only.)
+    "oxkeeper.ensembleSizeFile" as ENSEMBLE_SIZE_FILE: Option<PathBuf> => {
+        scope: File, kind: Path,
+        status: EnsembleOnly(Set(|m, v| m.size_file = Some(v.text().into()))),
+    }
+
+    /// With `oxkeeper.autoReconfig`, discards the recorded voters if their configuration has this
+    /// hexadecimal version, and uses the `server.N` lines. This can lose acknowledged writes. The
+    /// health check `membership` prints the version. (Oxkeeper only.)
+    "oxkeeper.discardMembership" as DISCARD_MEMBERSHIP: Option<String> => {
+        scope: File, kind: Text,
+        status: EnsembleOnly(ByKey),
+    }
 }

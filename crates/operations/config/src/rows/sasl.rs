@@ -113,7 +113,7 @@ options! {
     /// Canonicalizes host names for Kerberos by a lookup.
     "kerberos.canonicalizeHostNames" => {
         scope: FileOrProperty, kind: Bool, default: "false",
-        status: Unsupported("Hostnames are used exactly as configured."),
+        status: Unsupported("The Kerberos library canonicalises them according to krb5.conf."),
     }
 
     /// How long a shutdown waits for the ticket renewal thread.
