@@ -240,9 +240,9 @@ fn conditions(run: &Run<'_>) -> io::Result<String> {
     ))
 }
 
-/// Names the servers with which this build is compared.
+/// Names this build, and the servers with which it is compared.
 fn versions(run: &Run<'_>) -> io::Result<Vec<String>> {
-    let mut versions = Vec::new();
+    let mut versions = vec![format!("Oxkeeper {}", env!("CARGO_PKG_VERSION"))];
     for (name, kind) in &run.servers {
         match kind {
             ServerKind::Java(java) => {

@@ -22,17 +22,13 @@ pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
 }
 
 /// The README's rows: their labels, workloads and metrics.
-const HEADLINES: [(&str, &str, Metric); 10] = [
+const HEADLINES: [(&str, &str, Metric); 6] = [
     ("Longest write when the leader crashes (`syncLimit=5`), ms", CRASH, Metric::Milliseconds),
     ("Longest write when the leader hangs (`syncLimit=5`), ms", HANG, Metric::Milliseconds),
     ("Followers' sessions disconnected by the crash, of 16", CRASH, Metric::Disconnected),
     ("Writes/s of 200 synchronous clients", SYNC_WRITES.title, Metric::PerSecond),
     ("Reads/s of 200 synchronous clients", SYNC_READS.title, Metric::PerSecond),
-    ("Write latency of one client at 2 ms fsync, µs", FSYNC_CLIENT.title, Metric::P50Us),
-    ("CPU time per write of 50 kB, µs", MEDIUM_WRITES.title, Metric::ServerCpuUs),
-    ("Memory for 1,000,000 znodes, MB", SMALL_ZNODES, Metric::Megabytes),
-    ("CPU time of an idle ensemble with 1,000 sessions, ms/s", IDLE_SESSIONS, Metric::ServerCpuMs),
-    ("The same without sessions, ms/s", IDLE, Metric::ServerCpuMs),
+    ("CPU time of an idle ensemble, ms/s", IDLE, Metric::ServerCpuMs),
 ];
 
 /// Returns the configuration of ZooKeeper with the best median among one workload's samples.
@@ -46,18 +42,19 @@ fn best_zookeeper(samples: &Samples, metric: Metric) -> &'static str {
 }
 
 fn readme(samples: &Samples) -> Vec<Section> {
-    let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
-    let single = Layout { rounds: 1, ..repeated };
+    let layout = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
 
     let rows = HEADLINES.map(|(label, workload, metric)| {
-        let layout = if metric == Metric::Megabytes { &single } else { &repeated };
         let samples = samples.of_workload(workload);
         let [zookeeper, oxkeeper] = [best_zookeeper(&samples, metric), OXKEEPER]
             .map(|server| samples.values(server, metric.title()));
         let factor = factor(as_printed(median(&zookeeper)), as_printed(median(&oxkeeper)), metric);
         (label, vec![layout.cell(&zookeeper), layout.cell(&oxkeeper), factor])
     });
-    vec![("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Oxkeeper is"], rows))]
+    vec![
+        ("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Oxkeeper is"], rows)),
+        ("conditions", distinct(samples.conditions.iter()).join("\n\n")),
+    ]
 }
 
 /// Describes Oxkeeper's figure relative to ZooKeeper's, as in `55× better`.
