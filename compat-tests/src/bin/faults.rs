@@ -17,8 +17,9 @@ use oxkeeper_compat_tests::measurements::faults::reference::{Reference, Values};
 use oxkeeper_compat_tests::measurements::faults::results::Results;
 use oxkeeper_compat_tests::measurements::faults::sample::Sample;
 use oxkeeper_compat_tests::measurements::faults::scenarios::Scenario;
-use oxkeeper_compat_tests::measurements::faults::{report, results, scenarios};
+use oxkeeper_compat_tests::measurements::faults::{page, report, results, scenarios};
 use oxkeeper_compat_tests::servers::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_compat_tests::support::released::{PREVIOUS_VERSION, run_ok};
 
 struct Options {
@@ -27,6 +28,7 @@ struct Options {
     jobs: usize,
     runs_to_record: Option<usize>,
     is_list: bool,
+    is_publishing: bool,
 }
 
 fn main() -> ExitCode {
@@ -49,6 +51,8 @@ fn parse() -> Result<Options, String> {
             arg!(--part <PART> "I/N: every Nth scenario, starting with the Ith")
                 .value_parser(parse_part),
             arg!(--reference <NAME> "Uses only one").value_parser(["zookeeper", "previous"]),
+            arg!(--publish "Writes the results of a passing check into the manual")
+                .conflicts_with_all(["scenario", "part", "record"]),
             arg!(--record <RUNS> "Records reference values").value_parser(value_parser!(usize)),
         ])
         .get_matches();
@@ -78,6 +82,7 @@ fn parse() -> Result<Options, String> {
         jobs: *matches.get_one("jobs").unwrap_or(&8),
         runs_to_record: matches.get_one("record").copied(),
         is_list: matches.get_flag("list"),
+        is_publishing: matches.get_flag("publish"),
     })
 }
 
@@ -173,7 +178,23 @@ fn check(options: &Options, subjects: &[(Reference, Results)]) -> Result<Vec<Str
     });
     println!("Flagged and known worse measures:\n\n{notable}\n{counts}");
     println!("All values are in {}", file.display());
-    Ok(check.failures())
+
+    let failures = check.failures();
+    if options.is_publishing && failures.is_empty() {
+        publish(&check)?;
+    }
+    Ok(failures)
+}
+
+fn publish(check: &Check<'_>) -> Result<(), String> {
+    let output = run_ok(Command::new(oxkeeper_binary()).arg("--version"));
+    let version = output.split_whitespace().nth(1).ok_or("the binary prints no version")?;
+    for (name, text) in page::sections(&check.outcomes, version)? {
+        let file = workspace().join(name);
+        let old = fs::read_to_string(&file).map_err(|error| format!("{name}: {error}"))?;
+        write(&file, &page::replace_section(&old, &text)?)?;
+    }
+    Ok(())
 }
 
 fn write(file: &Path, text: &str) -> Result<(), String> {

@@ -38,6 +38,7 @@ pub mod check;
 pub mod comparison;
 pub mod known_worse;
 pub mod measures;
+pub mod page;
 mod permutation;
 pub mod reference;
 pub mod report;

@@ -120,7 +120,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     }),
     (
         "faults",
-        "[NAME...] [--list] [--jobs N] [--part I/N] [--reference NAME] [--record RUNS]: compares \
+        "[NAME...] [--list] [--jobs N] [--part I/N] [--reference NAME] [--record RUNS] [--publish]: compares \
          what clients notice of faults on ZooKeeper and on Oxkeeper",
         faults::run,
     ),
