@@ -137,6 +137,8 @@ fi
 
 %preun
 if [ "$1" = 0 ]; then
+  systemctl --no-reload disable oxkeeper-backup.timer >/dev/null 2>&1 || :
+  [ ! -d /run/systemd/system ] || systemctl stop oxkeeper-backup.timer oxkeeper-backup.service >/dev/null 2>&1 || :
   systemctl --no-reload disable oxkeeper.service >/dev/null 2>&1 || :
   [ ! -d /run/systemd/system ] || systemctl stop oxkeeper.service >/dev/null 2>&1 || :
   # rpm removes these paths if they are links to other disks.
@@ -178,6 +180,8 @@ fi
 /usr/bin/oxkeeper
 /usr/lib/oxkeeper
 /usr/lib/systemd/system/oxkeeper.service
+/usr/lib/systemd/system/oxkeeper-backup.service
+/usr/lib/systemd/system/oxkeeper-backup.timer
 /usr/lib/sysusers.d/oxkeeper.conf
 /usr/share/oxkeeper
 /usr/share/zookeeper

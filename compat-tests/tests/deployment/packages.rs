@@ -168,6 +168,8 @@ fn debian_packages_pass_lintian() {
     for expected in [
         "./usr/share/zookeeper/bin/zkServer.sh",
         "./lib/systemd/system/oxkeeper.service",
+        "./lib/systemd/system/oxkeeper-backup.service",
+        "./lib/systemd/system/oxkeeper-backup.timer",
         "./usr/lib/sysusers.d/oxkeeper.conf",
     ] {
         assert!(
@@ -821,6 +823,8 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     for expected in [
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",
+        "usr/lib/systemd/system/oxkeeper-backup.service",
+        "usr/lib/systemd/system/oxkeeper-backup.timer",
         "usr/lib64/cmake/zookeeper/zookeeper-config.cmake",
     ] {
         assert!(root.join(expected).exists(), "{expected}");

@@ -235,7 +235,9 @@ impl Request {
         }
         for name in names_in(&packaging.join("systemd"))? {
             let installed = match name.as_str() {
-                "oxkeeper.service" => format!("lib/systemd/system/{name}"),
+                "oxkeeper.service" | "oxkeeper-backup.service" | "oxkeeper-backup.timer" => {
+                    format!("lib/systemd/system/{name}")
+                }
                 "oxkeeper.sysusers" => "lib/sysusers.d/oxkeeper.conf".to_owned(),
                 "oxkeeper.tmpfiles" => "lib/tmpfiles.d/oxkeeper.conf".to_owned(),
                 _ => format!("share/oxkeeper/{name}"),
@@ -303,6 +305,8 @@ mod tests {
         }
         let unit = installed("opt/x/lib/systemd/system/oxkeeper.service");
         assert!(unit.contains("ExecStart=/opt/x/share/zookeeper/bin/zkServer.sh"), "{unit}");
+        let backup = installed("opt/x/lib/systemd/system/oxkeeper-backup.service");
+        assert!(backup.contains("ExecStart=/opt/x/bin/oxkeeper backup"), "{backup}");
         assert!(installed("opt/x/share/zookeeper/bin/zkEnv.sh").contains("/opt/x/bin/oxkeeper"));
         let configuration = installed("opt/x/share/oxkeeper/conf/zoo.cfg");
         assert!(configuration.contains("\ndataDir=/var/lib/zookeeper\n"), "{configuration}");
