@@ -40,7 +40,8 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().force_https = v.bool())),
     }
 
-    /// Clients that connect to the AdminServer with TLS must present a certificate.
+    /// Clients that connect to the AdminServer with TLS must present a certificate. Plain HTTP
+    /// needs none, unless `admin.forceHttps` forbids it.
     "admin.needClientAuth" => {
         scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
         status: Supported(Set(|c, v| c.operator.admin_mut().need_client_auth = v.bool())),

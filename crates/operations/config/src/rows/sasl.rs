@@ -113,7 +113,8 @@ options! {
     /// Canonicalizes host names for Kerberos by a lookup.
     "kerberos.canonicalizeHostNames" => {
         scope: FileOrProperty, kind: Bool, default: "false",
-        status: Unsupported("The Kerberos library canonicalises them according to krb5.conf."),
+        status: Unsupported("A peer's host name is canonicalised as krb5.conf says, unless \
+            quorum.auth.kerberos.servicePrincipal has a realm."),
     }
 
     /// How long a shutdown waits for the ticket renewal thread.
