@@ -56,10 +56,11 @@ enum State {
     Ending {
         /// The disk barrier after the role's last write.
         step: u64,
-        /// The pause that follows, if the leader cannot be joined now; otherwise 0.
+        /// The pause that follows a split vote, or a leader that cannot be joined now; otherwise 0.
         pause_ms: u64,
     },
-    /// A pause before the election: an observer lets the voters find each other first.
+    /// A pause before the election: the one of `Ending`, or an observer lets the voters find each
+    /// other first.
     Pausing {
         until_ms: u64,
     },
