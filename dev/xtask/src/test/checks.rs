@@ -36,9 +36,10 @@ const PYTHON_LINT: &str = r#"PATH="$TOOLS:$PATH"; script=dev/bench/subtrees.py
 const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
     oxlint --deny-warnings compat-tests/clients/console
     cd crates/operations/monitor/console
-    prettier --config .prettierrc.json --check . ../../../compat-tests/clients/console/live.js \
-        ../../../compat-tests/clients/console/login_proxy.js \
-        ../../../compat-tests/clients/console/user.js
+    prettier --config .prettierrc.json --check . \
+        ../../../../compat-tests/clients/console/live.js \
+        ../../../../compat-tests/clients/console/login_proxy.js \
+        ../../../../compat-tests/clients/console/user.js
     oxlint --deny-warnings
     tsc"#;
 
