@@ -6,51 +6,51 @@ use oxkeeper_java_text::{bounded, encoding};
 use roxmltree::{Document, ParsingOptions};
 use std::path::Path;
 
+const ADVICE: &str = "export ZOO_LOG4J_PROP=INFO,ROLLINGFILE, or pass -Dzookeeper.root.logger with \
+                      that value, to log to a rolling file in ZOO_LOG_DIR";
+
 pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
     for name in ["logback.xml", "log4j.properties"] {
         let file = zoo_cfg.with_file_name(name);
-        let mut appenders = bounded::read(&file)
-            .map(|text| custom_appenders(&encoding::decode(&text)))
-            .unwrap_or_default();
-        // Skip appenders that `-Dzookeeper.root.logger` names too, since Oxkeeper reads that
-        // property.
-        appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
-        if !appenders.is_empty() {
-            report.warn(&format!(
-                "{} logs to {}, but Oxkeeper does not read it: export \
-                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE, or pass -Dzookeeper.root.logger with that value, \
-                 to log to a rolling file in ZOO_LOG_DIR",
-                file.display(),
-                appenders.join(", ")
-            ));
-        }
+        let Ok(bytes) = bounded::read(&file) else { continue };
+
+        let finding = match custom_appenders(&encoding::decode(&bytes), name.ends_with(".xml")) {
+            Ok(mut appenders) => {
+                // Oxkeeper reads `-Dzookeeper.root.logger`, so its appenders keep working.
+                appenders.retain(|it| !request.root_logger().is_some_and(|root| root.contains(it)));
+                if appenders.is_empty() {
+                    continue;
+                }
+                format!("logs to {}, but", appenders.join(", "))
+            }
+            Err(error) => format!("cannot be checked for log files ({error}), and"),
+        };
+        report.warn(&format!("{} {finding} Oxkeeper does not read it: {ADVICE}", file.display()));
     }
 }
 
 /// Returns the appenders other than the console in a logback.xml or log4j.properties.
-fn custom_appenders(text: &str) -> Vec<String> {
-    let mut appenders: Vec<String> = Vec::new();
-
-    let parsing = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
-    if let Ok(xml) = Document::parse_with_options(text, parsing) {
+fn custom_appenders(text: &str, is_xml: bool) -> Result<Vec<String>, roxmltree::Error> {
+    let mut appenders: Vec<String> = if is_xml {
+        let parsing = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
+        let xml = Document::parse_with_options(text, parsing)?;
         let references = xml.descendants().filter(|node| node.has_tag_name("appender-ref"));
-        appenders.extend(references.filter_map(|node| node.attribute("ref")).map(str::to_owned));
-    }
+        references.filter_map(|node| node.attribute("ref")).map(str::to_owned).collect()
+    } else {
+        // The root logger has a level, then the appenders.
+        text.lines()
+            .filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='))
+            .flat_map(|(_, value)| value.split(',').skip(1))
+            .map(|name| name.trim().to_owned())
+            .collect()
+    };
 
-    // log4j.properties: the root logger has a level, then the appenders. A `${...}` variable is
-    // dropped below: it stands for `zookeeper.root.logger`, which Oxkeeper reads too.
-    let loggers = text
-        .lines()
-        .filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='));
-    appenders.extend(
-        loggers.flat_map(|(_, value)| value.split(',').skip(1)).map(|name| name.trim().to_owned()),
-    );
-
+    // A `${...}` variable stands for `zookeeper.root.logger`.
     appenders.retain(|name| {
         !name.is_empty() && !name.eq_ignore_ascii_case("CONSOLE") && !name.starts_with("${")
     });
     appenders.dedup();
-    appenders
+    Ok(appenders)
 }
 
 #[cfg(test)]
@@ -71,9 +71,16 @@ mod tests {
             ),
             ("log4j.rootLogger=${zookeeper.root.logger}\n#log4j.rootLogger=INFO, X\n", &[]),
             ("log4j.rootLogger = INFO, CONSOLE, ROLLINGFILE\n", &["ROLLINGFILE"]),
-            ("<!-- never closed <appender-ref ref=\"X\"/>", &[]),
         ] {
-            assert_eq!(custom_appenders(text), expected, "{text}");
+            assert_eq!(custom_appenders(text, text.starts_with('<')).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn xml_that_cannot_be_parsed_does_not_count_as_console_only() {
+        let external = "<!DOCTYPE c [<!ENTITY a SYSTEM 'a.xml'>]><c>&a;<appender-ref ref='X'/></c>";
+        for text in [external, "<!-- never closed <appender-ref ref='X'/>"] {
+            assert!(custom_appenders(text, true).is_err(), "{text}");
         }
     }
 }
