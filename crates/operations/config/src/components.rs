@@ -221,7 +221,7 @@ impl ServerConfig {
         limits
     }
 
-    /// Returns the options of the Zab peer. `seed` seeds the random delays of observers.
+    /// Returns the options of the Zab peer. `seed` seeds its random pauses.
     pub fn peer_options(&self, ensemble: &EnsembleConfig, seed: u64) -> PeerOptions {
         let options = &ensemble.options;
         PeerOptions {

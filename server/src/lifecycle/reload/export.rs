@@ -320,7 +320,6 @@ impl RunningServer {
         };
         if !wait_until(signal_requests, ENSEMBLE_TIMEOUT, POLL_INTERVAL, follows)? {
             let limit_s = ENSEMBLE_TIMEOUT.as_secs();
-            // `packaging/systemd/after-upgrade` looks for this text.
             let reason = format!("the leadership transfer timed out after {limit_s} s");
             return Err(Refusal::Transfer(reason));
         }
