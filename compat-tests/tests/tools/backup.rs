@@ -161,7 +161,7 @@ fn root_restores_for_the_directory_owner_and_changes_nothing_through_symlinks() 
     }
 
     fs::write(at("unrelated"), "kept").expect("writable");
-    fs::remove_file(at("data/version-2/oxkeeper.lock")).expect("the lock");
+    assert!(!at("data/version-2/oxkeeper.lock").exists(), "it would pass for a backup");
     for name in ["oxkeeper.lock", "oxkeeper.tmp.oxkeeper.adopting"] {
         symlink(at("unrelated"), at("data/version-2").join(name)).expect("writable");
     }
@@ -241,7 +241,7 @@ fn backup_with_a_wrong_directory_fails_and_loses_nothing() {
 
     for (name, from, to, code, message) in [
         ("a", "server/data", "backup", 0, ""),
-        ("b", "backup", "server/data", 1, "is in use by another backup or server"),
+        ("b", "backup", "server/data", 1, "may be a server's directory"),
         ("c", "empty", "backup", 1, "Nothing was backed up"),
         ("d", "empty", "new-backup", 1, "Nothing was backed up"),
     ] {
