@@ -858,6 +858,7 @@ fn check_message_tracker(name: &str, subject: Subject) {
                 "UPTODATE",
                 "PROPOSAL",
                 "COMMIT",
+                "SESSIONKEY",
             ];
             assert!(
                 blocks[0].iter().all(|kind| expected.contains(&kind.as_str())),

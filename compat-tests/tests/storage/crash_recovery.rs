@@ -31,6 +31,11 @@ fn options() -> Options {
         .line("snapCount", "500")
 }
 
+/// For tests in which ZooKeeper takes over at times, and must accept the sessions' passwords.
+fn rollback_options() -> Options {
+    options().line("oxkeeper.compatibleWith", "3.9")
+}
+
 /// Writes zoo.cfg again, since another server may have replaced it.
 fn restart(server: &mut Server) {
     server.write_configuration();
@@ -54,9 +59,7 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
     let mut random = rng();
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(CLIENTS, DEPTH, seed());
-    // ZooKeeper takes over at times, and must accept the sessions' passwords.
-    let options = || options().line("oxkeeper.compatibleWith", "3.9");
-    let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
+    let mut server = Server::start_in(Subject::Oxkeeper, &rollback_options(), &directory.path);
     for cycle in 0..cycles {
         let address = server.address();
         load.verify(address);
@@ -75,7 +78,8 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
         });
         if cycle % 5 == 3 {
             // Kills the server again during its start.
-            let mut early = Server::spawn_in(Subject::Oxkeeper, &options(), &directory.path);
+            let mut early =
+                Server::spawn_in(Subject::Oxkeeper, &rollback_options(), &directory.path);
             std::thread::sleep(Duration::from_millis(random.u64(..25)));
             early.kill();
         }
@@ -106,7 +110,7 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
 fn sigterm_under_load_exits_with_0_and_loses_no_write() {
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(CLIENTS, DEPTH, 7);
-    let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
+    let mut server = Server::start_in(Subject::Oxkeeper, &rollback_options(), &directory.path);
     for round in 0..5 {
         let address = server.address();
         load.run(address, |progress| {
@@ -195,7 +199,8 @@ fn the_service_user_starts_after_a_start_as_root() {
 
     let files = server.data_directory().join("version-2");
     let entries = || fs::read_dir(&files).expect("a directory").map(|it| it.expect("an entry"));
-    for path in entries().map(|entry| entry.path()).chain([files.clone()]) {
+    for path in entries().map(|entry| entry.path()).chain([files.clone(), server.data_directory()])
+    {
         chown(path, Some(NOBODY), None).expect("root");
     }
 
