@@ -101,8 +101,9 @@ impl Peer {
         !following.is_observer() && election.exclusions.is_rejected_by(following.upstream())
     }
 
-    /// Tells the election if the role is about to end because of the leader's quorum port.
-    pub(super) fn record_failed_leader(&mut self, now_ms: u64, reason: RoleEnd) {
+    /// Tells the election if the role is about to end because of the leader's quorum port. Returns
+    /// the pause before the next election: none then, because the vote was not split.
+    pub(super) fn record_failed_leader(&mut self, now_ms: u64, reason: RoleEnd) -> u64 {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
             // A proxy without a backend accepts connections and closes them at once.
@@ -130,16 +131,19 @@ impl Peer {
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
 
-        let (Some(leader), Some(election)) = (self.upstream(), &mut self.election) else { return };
-        if is_unreachable {
+        if !is_unreachable {
+            return self.draw_pause_after_split(reason);
+        }
+        if let (Some(leader), Some(election)) = (self.upstream(), &mut self.election) {
             election.exclusions.record_unreachable(now_ms, leader);
         }
+        0
     }
 
     /// Draws the pause before the next election if a split vote has ended the role; otherwise 0.
     /// With fixed timers, a distant or disconnected voter could split every round in the same way.
     /// The pause can exceed the final wait, so that a better candidate gets to finish it.
-    pub(super) fn draw_pause_after_split(&mut self, reason: RoleEnd) -> u64 {
+    fn draw_pause_after_split(&mut self, reason: RoleEnd) -> u64 {
         let is_split = matches!(reason, RoleEnd::LeaderSteppedDown | RoleEnd::VotersLeft)
             && !self.shared.is_observer()
             && self.election.as_ref().is_some_and(|election| election.has_better_offer());

@@ -18,8 +18,8 @@ impl Peer {
         self.leaderless.get_or_insert((now_ms, reason.cause()));
 
         // These steps read the role, its lease and its vote, so they come first.
-        self.record_failed_leader(now_ms, reason);
-        let pause_ms = self.prepare_next_election(reason).max(self.draw_pause_after_split(reason));
+        let split_pause_ms = self.record_failed_leader(now_ms, reason);
+        let pause_ms = self.prepare_next_election(reason).max(split_pause_ms);
         self.record_role_end(now_ms);
 
         self.close_connections();
