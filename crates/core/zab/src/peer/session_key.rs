@@ -51,7 +51,9 @@ impl Peer {
     pub fn session_range(&self) -> Option<u8> {
         let state = self.shared.session_key.as_ref()?;
         let record = state.record().filter(|record| record.phase == KeyPhase::Open)?;
-        let is_agreed = record.is_shared || self.is_standalone();
+        // A blocker beside an open record means that the upstream knows no key.
+        let is_agreed =
+            (record.is_shared || self.is_standalone()) && state.announcement.blocker.is_none();
         (is_agreed && !state.options.has_compatible_with).then_some(record.range())
     }
 

@@ -8,6 +8,7 @@ mod closed_sessions;
 mod cumulative;
 mod digests;
 mod observer_lease;
+mod session_key;
 mod standing;
 mod syncs;
 

@@ -38,9 +38,12 @@ impl Following {
         let Some(state) = &mut shared.session_key else { return };
         state.announcement = new;
         // The leader has seen a member's record before it announces one, so nothing later is lost.
-        match new.record {
-            Some(record) => state.set_record(record, &mut shared.outputs),
-            None => state.close(&mut shared.outputs),
+        match (new.record, new.blocker) {
+            (Some(record), _) => state.set_record(record, &mut shared.outputs),
+            // An observer master may not have heard of the first key yet. The leader would adopt a
+            // closed record, and expose every session.
+            (None, Some((_, Blocker::Absent | Blocker::NotStored | Blocker::Restarted))) => {}
+            (None, _) => state.close(&mut shared.outputs),
         }
         self.update_session_key(now_ms, shared);
     }
