@@ -40,10 +40,10 @@ impl Following {
         // The leader has seen a member's record before it announces one, so nothing later is lost.
         match (new.record, new.blocker) {
             (Some(record), _) => state.set_record(record, &mut shared.outputs),
+            (None, Some((_, Blocker::Old))) => state.close(&mut shared.outputs),
             // An observer master may not have heard of the first key yet. The leader would adopt a
             // closed record, and expose every session.
-            (None, Some((_, Blocker::Absent | Blocker::NotStored | Blocker::Restarted))) => {}
-            (None, _) => state.close(&mut shared.outputs),
+            (None, _) => {}
         }
         self.update_session_key(now_ms, shared);
     }

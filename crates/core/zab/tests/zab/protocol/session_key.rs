@@ -19,11 +19,11 @@ fn without_key(blocker: u8) -> Packet {
 }
 
 #[test]
-fn only_an_old_server_or_a_rollback_closes_the_record() {
+fn only_an_old_server_closes_the_record() {
     for (reason, blocker, phase) in [
         ("old", 0, KeyPhase::Closing),
-        ("recently old", 1, KeyPhase::Closing),
-        ("compatibleWith", 2, KeyPhase::Closing),
+        ("recently old", 1, KeyPhase::Open),
+        ("compatibleWith", 2, KeyPhase::Open),
         ("absent", 3, KeyPhase::Open),
         ("not stored", 4, KeyPhase::Open),
         ("restarted", 5, KeyPhase::Open),
