@@ -102,7 +102,7 @@ impl Peer {
     }
 
     /// Tells the election if the role is about to end because of the leader's quorum port. Returns
-    /// the pause before the next election: none then, because the vote was not split.
+    /// the pause before the next election: 0 in that case, and random after a split vote.
     pub(super) fn record_failed_leader(&mut self, now_ms: u64, reason: RoleEnd) -> u64 {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
