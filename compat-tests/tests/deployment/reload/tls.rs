@@ -331,6 +331,8 @@ fn reloading_from_or_to_version_0_8_0_closes_tls_connections() {
     let old = version_0_8_0();
     for (from, to) in [(&old, &oxkeeper_binary()), (&oxkeeper_binary(), &old)] {
         let mut site = Site::start(|Standalone { server, installation, .. }| {
+            // The manual's step before a downgrade: 0.8.0 rejects secret session passwords.
+            configure(server, &[("oxkeeper.compatibleWith", "3.9")]);
             installation.link(from);
             reload(server);
         });
