@@ -80,6 +80,20 @@ impl Gate {
         wait_until("a held request", || self.state.lock().unwrap().is_holding);
     }
 
+    /// Waits until this many further requests are queued behind the held one.
+    pub(super) fn wait_until_queued(&self, count: usize) {
+        let client = self.state.lock().unwrap().clients.last().unwrap().try_clone().unwrap();
+        let mut bytes = vec![0; 1 << 16];
+        wait_until("the pipelined requests", || {
+            let length = if count > 0 { client.peek(&mut bytes).unwrap() } else { 0 };
+            let frames = std::iter::successors(Some(&bytes[..length]), |rest| {
+                let (header, body) = rest.split_first_chunk()?;
+                body.get(u32::from_be_bytes(*header) as usize..)
+            });
+            frames.skip(1).count() >= count
+        });
+    }
+
     /// Closes the connections, and holds the handshakes of new ones.
     pub(super) fn disconnect(&self) {
         let mut state = self.state.lock().unwrap();

@@ -43,13 +43,15 @@ fn assert_session_is_kept(terminal: &mut Terminal) {
     assert!(shown.contains("[/mine]"), "{shown}");
 }
 
-/// Interrupts a command at a frozen server. Returns the report and the remaining children.
-fn interrupt_at(line: &str, passing: usize, opcode: i32) -> (String, usize) {
+/// Interrupts a command at a frozen server, once it has sent `queued` requests after the held one.
+/// Returns the report and the remaining children.
+fn interrupt_at(line: &str, passing: usize, opcode: i32, queued: usize) -> (String, usize) {
     let (server, gate) = start();
     let mut terminal = open_shell(&gate);
     gate.hold_after(passing, opcode);
     terminal.enter(line);
     gate.wait_until_holding();
+    gate.wait_until_queued(queued);
     let report = terminal.interrupt("Interrupted");
     gate.release();
     assert_session_is_kept(&mut terminal);
@@ -59,33 +61,35 @@ fn interrupt_at(line: &str, passing: usize, opcode: i32) -> (String, usize) {
 #[test]
 fn commands_stop_and_report_their_writes_while_the_server_is_frozen() {
     let cases = [
-        ("deleteall /app", 0, GET_CHILDREN, UNCHANGED, 99),
-        ("rmr /app", 5, DELETE, "5 were deleted, 1 have an unknown result, and 94 were not", 93),
+        ("deleteall /app", 0, GET_CHILDREN, 0, UNCHANGED, 99),
+        ("rmr /app", 5, DELETE, 0, "5 were deleted, 1 have an unknown result, and 94 were not", 93),
         (
             "setAcl -R /app world:anyone:r",
             2,
             SET_ACL,
+            97,
             "the ACL of 2 znodes, skipped 0, failed on 0; 98 have an unknown result",
             99,
         ),
-        ("find /app -empty -delete", 0, GET_CHILDREN, UNCHANGED, 99),
+        ("find /app -empty -delete", 0, GET_CHILDREN, 0, UNCHANGED, 99),
         (
             "find /app -empty -delete",
             5,
             DELETE,
+            93,
             "Deleted 5 znodes, skipped 0, failed on 0; 94 have an unknown result",
             0,
         ),
     ];
     // Each case waits a second for its replies.
     std::thread::scope(|scope| {
-        for (line, passing, opcode, expected, children) in cases {
+        for (line, passing, opcode, queued, expected, children) in cases {
             scope.spawn(move || {
-                let (report, left) = interrupt_at(line, passing, opcode);
+                let (report, left) = interrupt_at(line, passing, opcode, queued);
                 assert!(report.contains(expected) && left == children, "{left}: {report}");
             });
         }
-        let (report, left) = interrupt_at("deleteall /app -b 2", 12, MULTI);
+        let (report, left) = interrupt_at("deleteall /app -b 2", 12, MULTI, 0);
         let numbers: Vec<usize> = report.split(' ').filter_map(|word| word.parse().ok()).collect();
         assert!(
             matches!(numbers[..], [100, ..=24, 2..=20, kept] if kept == left + 1),
