@@ -42,8 +42,16 @@ impl UnheardVoters {
         unheard.map(|(voter, _)| *voter)
     }
 
-    /// Returns the voters that have been unheard for `quiet_ms`, each only once. Every voter is
-    /// unheard for a moment, between the connection and its first vote.
+    /// Whether a voter has been unheard for `quiet_ms`. Every voter is unheard for a moment,
+    /// between the connection and its first vote.
+    pub(crate) fn is_overdue(&self, voter: Sid, now_ms: u64, quiet_ms: u64) -> bool {
+        matches!(
+            self.contacts.get(&voter),
+            Some(Contact::Accepting { since_ms, .. }) if now_ms >= since_ms + quiet_ms
+        )
+    }
+
+    /// Returns the voters that have been unheard for `quiet_ms`, each only once.
     pub(crate) fn take_overdue(&mut self, now_ms: u64, quiet_ms: u64) -> Vec<Sid> {
         let mut overdue = Vec::new();
         for (voter, contact) in &mut self.contacts {

@@ -16,9 +16,13 @@ impl Peer {
             State::Following(following) => following.join_step()?,
         };
 
-        // The role would report this wait as one for a missing voter.
+        // The role would report this wait as one for a missing voter. During the first tick it is
+        // no obstacle, because the vote is usually on its way.
         if let Some(voter) = self.awaited_voter() {
-            return Some(Waiting { step, obstacle: Some(Obstacle::UnheardVoter(voter)) });
+            let is_overdue =
+                self.unheard_voters.is_overdue(voter, now_ms, self.shared.options.tick_ms);
+            let obstacle = is_overdue.then_some(Obstacle::UnheardVoter(voter));
+            return Some(Waiting { step, obstacle });
         }
 
         let election_obstacle = || {
