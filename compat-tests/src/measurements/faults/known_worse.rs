@@ -78,6 +78,7 @@ const LIST: &[(Cause, &[Row])] = &[
             ("election-port-then-silence-leader", ReleaseMs, Some(4), 11_047.0),
             ("idle-silence-all-5s", ReleaseMs, Some(4), 13_661.0),
             ("one-down-silence-all-5s", ReleaseMs, Some(4), 13_667.0),
+            ("recurring-silence-all-1s", ReleaseMs, Some(4), 9_487.0),
             ("silence-all-2s", ReleaseMs, Some(4), 10_518.0),
             ("silence-all-3s", ReleaseMs, Some(4), 11_478.0),
             ("silence-all-5s", ReleaseMs, Some(4), 13_258.0),
