@@ -44,7 +44,7 @@ fn backup_is_restored_with_tls_and_sasl() {
 fn back_up_and_restore(release: Release) -> Release {
     let shell = release.shell;
     shell.run(&format!("kubectl create -f - <<< '{}'", include_str!("config/backup-claim.yaml")));
-    let mut set_up = manual::command_blocks("Back up");
+    let mut set_up = manual::command_blocks(manual::GUIDE, "Back up");
     let back_up = set_up.pop().expect("a block");
     release.run_and_check("enable backups", || set_up.iter().for_each(|block| block.run(shell)));
     let saved = release.load.acknowledged();
@@ -55,7 +55,7 @@ fn back_up_and_restore(release: Release) -> Release {
         "kubectl delete cronjob zk-backup --cascade=foreground
          kubectl exec zk-0 -- oxkeeper cli create /after-the-backup",
     );
-    let mut restore = manual::command_blocks("Restore");
+    let mut restore = manual::command_blocks(manual::GUIDE, "Restore");
     let grow = restore.pop().expect("a block");
     let release = release.reinstall(|| restore.iter().for_each(|block| block.run(shell)));
     release.run_and_check("grow after the restore", || grow.run(shell));

@@ -1,10 +1,11 @@
-//! Reads the commands of the manual's page on Kubernetes, so that scenarios run them as printed.
+//! Reads the commands of the pages on Kubernetes, so that scenarios run them as printed.
 
 use std::fs;
 
 use crate::kubernetes::shell::Shell;
 
-const PAGE: &str = "docs/operate/kubernetes.md";
+pub(super) const GUIDE: &str = "docs/operate/kubernetes.md";
+pub(super) const CHART_README: &str = "chart/README.md";
 
 /// An `sh` block, with the `text` block that follows it, if any.
 pub(super) struct CommandBlock {
@@ -12,8 +13,8 @@ pub(super) struct CommandBlock {
     expected: String,
 }
 
-pub(super) fn command_blocks(heading: &str) -> Vec<CommandBlock> {
-    let page = fs::read_to_string(PAGE).expect(PAGE);
+pub(super) fn command_blocks(path: &str, heading: &str) -> Vec<CommandBlock> {
+    let page = fs::read_to_string(path).expect(path);
     let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     let section = rest.split("\n## ").next().unwrap_or_default();
     let mut blocks: Vec<CommandBlock> = Vec::new();

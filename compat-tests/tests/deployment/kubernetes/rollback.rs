@@ -19,7 +19,7 @@ fn rollback_blocked_by_a_pod_quota_succeeds_without_hooks() {
         .for_ok("the fourth pod", || shell.try_run("kubectl get pod zk-3 || kubectl get pod zk-4"));
     shell.try_run("helm rollback zk 1 --timeout 10s").expect_err("the quota rejects the hook");
     release.run_and_check("roll back without hooks", || {
-        for block in manual::command_blocks("Unblock a rollback") {
+        for block in manual::command_blocks(manual::CHART_README, "Unblock a rollback") {
             block.run(shell);
         }
     });
