@@ -1,4 +1,4 @@
-//! The programs in `examples`, built and run with the commands of `docs/reference/c-library.md`.
+//! The programs in `examples`, built and run with the commands of `examples/README.md`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const LOCK: &str = "/my-lock";
 
 /// Returns the blocks of commands in the manual that begin with a text.
 pub(super) fn documented_commands(beginning: &str) -> Vec<String> {
-    let page = oxkeeper_testkit::manual::Page::read("docs/reference/c-library.md");
+    let page = oxkeeper_testkit::manual::Page::read("examples/README.md");
     let expected = page.examples("sh").filter(|block| block.text.starts_with(beginning));
     let found: Vec<String> = expected.map(|block| block.text.trim_end().to_owned()).collect();
     assert!(!found.is_empty(), "no block begins with {beginning}");
