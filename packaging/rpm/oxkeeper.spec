@@ -137,8 +137,12 @@ fi
 
 %preun
 if [ "$1" = 0 ]; then
-  systemctl --no-reload disable oxkeeper-backup.timer >/dev/null 2>&1 || :
-  [ ! -d /run/systemd/system ] || systemctl stop oxkeeper-backup.timer oxkeeper-backup.service >/dev/null 2>&1 || :
+  # The administrator's own backup units have the same names, and can outlive this package.
+  for unit in oxkeeper-backup.timer oxkeeper-backup.service; do
+    [ ! -e "/etc/systemd/system/$unit" ] || continue
+    systemctl --no-reload disable "$unit" >/dev/null 2>&1 || :
+    [ ! -d /run/systemd/system ] || systemctl stop "$unit" >/dev/null 2>&1 || :
+  done
   systemctl --no-reload disable oxkeeper.service >/dev/null 2>&1 || :
   [ ! -d /run/systemd/system ] || systemctl stop oxkeeper.service >/dev/null 2>&1 || :
   # rpm removes these paths if they are links to other disks.
