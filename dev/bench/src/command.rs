@@ -289,15 +289,20 @@ pub(crate) fn java_version() -> io::Result<String> {
     Ok(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_string())
 }
 
-pub(crate) fn date_and_commit() -> String {
+fn date_and_commit() -> String {
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output().ok();
     let commit = commit
         .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string())
         .unwrap_or_default();
+    format!("{} at commit {commit}", date())
+}
+
+/// Returns today's date in UTC.
+pub(crate) fn date() -> String {
     let day =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
     let (year, month, day) = date_of_day(day as i64);
-    format!("{year}-{month:02}-{day:02} at commit {commit}")
+    format!("{year}-{month:02}-{day:02}")
 }
 
 /// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.

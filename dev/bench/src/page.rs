@@ -21,7 +21,6 @@ use crate::report::{Sample, Samples, replace_section};
 use crate::server::{self, ServerKind};
 use parts::{PARTS, Part, Run};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Instant;
 use std::{fs, io};
 
@@ -225,13 +224,13 @@ fn measure(
     Ok(())
 }
 
-/// Describes the commit, the machine and the versions in one line.
+/// Describes the date, the machine and the versions in one line.
 fn conditions(run: &Run<'_>) -> io::Result<String> {
     let cpus = fs::read_to_string("/proc/cpuinfo")?;
     let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
     Ok(format!(
         "Measured on {}: {} cores ({}), Linux {}, a median fdatasync of {} us, {}.",
-        command::date_and_commit(),
+        command::date(),
         std::thread::available_parallelism()?,
         model.map_or(std::env::consts::ARCH, |(_, model)| model),
         fs::read_to_string("/proc/sys/kernel/osrelease")?.trim(),
@@ -240,22 +239,13 @@ fn conditions(run: &Run<'_>) -> io::Result<String> {
     ))
 }
 
-/// Names this build, and the servers with which it is compared.
+/// Names this build, and the ZooKeeper with which the pages compare it.
 fn versions(run: &Run<'_>) -> io::Result<Vec<String>> {
     let mut versions = vec![format!("Oxkeeper {}", env!("CARGO_PKG_VERSION"))];
-    for (name, kind) in &run.servers {
-        match kind {
-            ServerKind::Java(java) => {
-                versions.push(command::java_version()?);
-                versions.push(format!("ZooKeeper {}", java.version));
-            }
-            ServerKind::OtherBuild { binary, .. } => {
-                let output = Command::new(binary).arg("--version").output()?;
-                let text = String::from_utf8_lossy(&output.stdout);
-                let version = text.split_whitespace().nth(1).unwrap_or("unknown");
-                versions.push(format!("{} {version}", name.to_lowercase()));
-            }
-            ServerKind::Oxkeeper { .. } | ServerKind::Echo { .. } => {}
+    for (_, kind) in &run.servers {
+        if let ServerKind::Java(java) = kind {
+            versions.push(command::java_version()?);
+            versions.push(format!("ZooKeeper {}", java.version));
         }
     }
     Ok(versions)
