@@ -16,6 +16,7 @@
 //! | `arm64 ensembles` | kills members under load, each of which changes between arm64 and x86-64 at every start |
 
 mod arm64;
+mod backup_timer;
 mod examples;
 mod java_home;
 mod migration;
