@@ -34,6 +34,8 @@ type Members = [Subject; 4];
 const LEADER: usize = 2;
 const JOINER: usize = 3;
 const CONFIG: &str = "/zookeeper/config";
+/// Sessions survive a rollback to ZooKeeper only with this option.
+const ALLOW_ROLLBACK: (&str, &str) = ("oxkeeper.compatibleWith", "3.9");
 
 /// The arguments of a reconfiguration.
 #[derive(Clone, Copy, Default)]
@@ -419,7 +421,8 @@ fn invalid_reconfigs(name: &str, members: Members) -> Vec<String> {
 /// leaves and returns at other ports; all members are killed and restarted, finally with swapped
 /// implementations.
 fn membership_changes(name: &str, members: Members) -> Vec<String> {
-    let mut scenario = Scenario::begin(name, members, false);
+    let lines = [("standaloneEnabled", "false"), ALLOW_ROLLBACK];
+    let mut scenario = Scenario::begin_with(name, members, &lines);
     let load = scenario.start_load();
     load.wait_for(50, "at first");
 
@@ -658,8 +661,9 @@ fn reconfig_with_c_library(name: &str, members: Members) -> Vec<String> {
 /// quorum of the new configuration must serve. The files contain them, and they hold after kill -9,
 /// on other servers too.
 fn reconfig_groups(name: &str, members: Members) -> Vec<String> {
-    let initial_groups = [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2")];
-    let mut scenario = Scenario::begin_with(name, members, &initial_groups);
+    let lines =
+        [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2"), ALLOW_ROLLBACK];
+    let mut scenario = Scenario::begin_with(name, members, &lines);
     let load = scenario.start_load();
     load.wait_for(50, "in three groups");
     let lines = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
