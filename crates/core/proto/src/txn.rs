@@ -571,6 +571,12 @@ fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>, TxnError> {
             Some(OpKind::Internal(InternalKind::Check)) => {
                 Txn::Check(CheckVersionTxn::read(&mut r)?)
             }
+            // When ZooKeeper applies a failed multi, it changes the type of the earlier parts to
+            // an error, but keeps their bodies. If it then sends the multi in a DIFF, the length of
+            // a path stands in place of the code OK. No real code is positive.
+            Some(OpKind::Internal(InternalKind::Error)) => {
+                Txn::Error(ErrorTxn { err: ErrorTxn::read(&mut r)?.err.min(ErrorCode::OK.0) })
+            }
             Some(
                 OpKind::Write(
                     WriteKind::Create
@@ -580,7 +586,7 @@ fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>, TxnError> {
                     | WriteKind::Delete
                     | WriteKind::SetData,
                 )
-                | OpKind::Internal(InternalKind::DeleteContainer | InternalKind::Error),
+                | OpKind::Internal(InternalKind::DeleteContainer),
             ) => Txn::read(kind, &mut r)?,
             Some(
                 OpKind::Read(_)
@@ -649,6 +655,22 @@ mod tests {
                 assert_eq!((&read.txn, read.digest.map(|d| d.tree_digest as u64)), (&txn, digest));
             }
         }
+    }
+
+    #[test]
+    fn parts_that_zookeeper_has_relabelled_as_errors_have_the_code_ok() {
+        let header = TxnHeader { kind: OpCode::MULTI.0, ..TxnHeader::default() };
+        let error = |code: ErrorCode| Txn::Error(ErrorTxn { err: code.0 });
+        let delete = Txn::Delete(DeleteTxn { path: Some("/a".into()) });
+        let mut payload =
+            encode(&header, &Txn::Multi(vec![delete, error(ErrorCode::NO_NODE)]), None);
+
+        // The type of the first part follows the number of parts.
+        let first_type = HEADER_LENGTH + 4;
+        payload[first_type..first_type + 4].copy_from_slice(&OpCode::ERROR.0.to_be_bytes());
+
+        let expected = Txn::Multi(vec![error(ErrorCode::OK), error(ErrorCode::NO_NODE)]);
+        assert_eq!(LoggedTxn::read(&payload).unwrap().txn, expected);
     }
 
     #[test]
