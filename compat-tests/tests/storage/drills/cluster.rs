@@ -12,10 +12,10 @@ use oxkeeper_testkit::TemporaryDirectory;
 use crate::drills::machine::Machine;
 use crate::drills::oracle::{BackupContents, Loss, Oracle};
 use crate::drills::plan::{Files, Layout, Method};
+use crate::drills::volume::Volume;
 use crate::drills::workload::Workload;
 
 const REPORTED_LOG_LINES: usize = 25;
-const RESCUE_SNAPSHOT: Files = Files::Newest("oxkeeper.rescue.snapshot.");
 
 pub(super) struct Cluster {
     pub machines: Vec<Machine>,
@@ -131,13 +131,16 @@ impl Cluster {
             }
             self.record_loss(index, Loss::Unrepaired);
         }
-        // So that the next exit is not credited with this one's rescue snapshot.
-        self.machines[index].volumes[0].delete(RESCUE_SNAPSHOT);
+        // As corrupt-data.md says, a rescue snapshot that stays would stop a start from a backup.
+        // The next exit would also be credited with it.
+        for file in self.machines[index].volumes.iter().flat_map(Volume::rescue_snapshots) {
+            fs::remove_file(file).expect("rm");
+        }
     }
 
     /// Makes a standalone server's rescue snapshot the latest backup. It must have every write.
     fn save_rescue_snapshot(&mut self) {
-        let Some(file) = self.machines[0].volumes[0].find(RESCUE_SNAPSHOT).pop() else { return };
+        let Some(file) = self.machines[0].volumes[0].rescue_snapshots().pop() else { return };
         let path = self.backup_path();
         let copy = path.join("version-2/snapshot").with_extension(file.extension().expect("zxid"));
         fs::create_dir_all(path.join("version-2")).expect("mkdir");

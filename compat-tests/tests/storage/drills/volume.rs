@@ -104,6 +104,16 @@ impl Volume {
         path.into_iter().filter(|path| path.exists()).collect()
     }
 
+    /// Returns the rescue snapshots. If `version-2` was unusable, they are in one of its parents.
+    pub(super) fn rescue_snapshots(&self) -> Vec<PathBuf> {
+        let places = [self.version_2(), self.directory.clone(), self.disk.path.clone()];
+        let entries = places.iter().flat_map(fs::read_dir).flatten().flatten();
+        let is_rescue = |entry: &fs::DirEntry| {
+            entry.file_name().to_string_lossy().starts_with("oxkeeper.rescue.snapshot.")
+        };
+        entries.filter(is_rescue).map(|entry| entry.path()).collect()
+    }
+
     fn create_directory(&mut self) {
         fs::create_dir_all(&self.directory).expect("mkdir");
         chown(&self.directory, Some(SERVER_UID), Some(SERVER_UID)).expect("chown");
