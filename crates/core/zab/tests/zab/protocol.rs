@@ -1672,8 +1672,7 @@ fn an_empty_server_withholds_its_promise_if_an_unheard_voter_accepts_after_the_e
         set_accepting(&mut server, !stops_accepting);
         assert_eq!(server.sleep(), [expected], "{case}");
 
-        let a_tick_later_ms = server.now_ms + PeerOptions::new(Sid(1)).tick_ms;
-        let obstacle = server.peer.waiting(a_tick_later_ms).unwrap().obstacle;
+        let obstacle = server.peer.waiting(server.now_ms + TICK_MS).unwrap().obstacle;
         let unheard = oxkeeper_zab::Obstacle::UnheardVoter(Sid(2));
         assert_eq!(obstacle, expected.ends_with("-1").then_some(unheard), "{case}");
     }
@@ -1681,13 +1680,11 @@ fn an_empty_server_withholds_its_promise_if_an_unheard_voter_accepts_after_the_e
 
 #[test]
 fn an_unheard_voter_is_reported_only_after_a_tick() {
-    let options = PeerOptions::new(Sid(1));
-    let tick_ms = options.tick_ms;
     let durable = DurableState { standing: Standing::New, ..DurableState::default() };
-    let mut server = Server::member_with(&three(), durable, options);
+    let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
     set_accepting(&mut server, true);
 
-    let obstacles = [0, tick_ms - 1, tick_ms]
+    let obstacles = [0, TICK_MS - 1, TICK_MS]
         .map(|age_ms| server.peer.waiting(server.now_ms + age_ms).unwrap().obstacle);
     assert_eq!(obstacles, [None, None, Some(oxkeeper_zab::Obstacle::UnheardVoter(Sid(2)))]);
 }
