@@ -1,25 +1,24 @@
 //! Schedules a backup as `docs/operate/backup.md` describes it, under a booted systemd.
 
-use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, oxkeeper_binary};
+use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use oxkeeper_testkit::manual::Page;
 
 use super::root::{DebianRoot, Network};
-use super::{build_into, entries, text};
+use super::{entries, package_into};
 
 fn guide_blocks(language: &str) -> Vec<String> {
     let page = Page::read("docs/operate/backup.md");
-    let blocks = page.examples(language).filter(|block| block.section == "Schedule a backup");
-    blocks.map(|block| block.text.clone()).collect()
+    let blocks = page.blocks.into_iter().filter(|block| block.section == "Schedule a backup");
+    blocks.filter(|block| block.language == language).map(|block| block.text).collect()
 }
 
 #[test]
 #[ignore = "a debootstrap is fetched; part of the release check"]
 fn scheduled_backup_is_restorable_and_fails_without_its_disk() {
     let out = TemporaryDirectory::new();
-    build_into(&out.path, &["deb", "--program", text(&oxkeeper_binary())]);
+    package_into(&out.path, &["deb"]);
     let mut root = DebianRoot::create();
     root.copy_in(&entries(&out.path, ".deb"));
-    root.run_ok("apt-get -qq update; apt-get -qq install adduser");
     root.boot(Network::Private);
     root.run_ok("apt-get install ./oxkeeper_*.deb ./oxkeeper-bin_*.deb; oxkeeper cli create /kept");
     let property = |unit: &str, name: &str| {
