@@ -46,7 +46,9 @@ pub fn sections(
     );
     for (name, title) in PUBLISHED {
         let outcome = outcomes.iter().find(|it| it.scenario.name == name);
-        let samples = &outcome.ok_or(format!("{name} has not run"))?.comparison.screening;
+        let comparison = &outcome.ok_or(format!("{name} has not run"))?.comparison;
+        // A screening run that was flagged is probably an outlier.
+        let samples = comparison.confirmation.as_ref().unwrap_or(&comparison.screening);
         let [theirs, ours] = [&samples.reference, &samples.ours].map(cells);
         let pairs: Vec<_> = theirs.iter().zip(ours).map(|(a, b)| format!("{a} / {b}")).collect();
         text += &format!("| {title} | {} |\n", pairs.join(" | "));
