@@ -190,7 +190,10 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     prerequisites::install(&[&C_CLIENT])?;
     let directory = clients::target().join("capi-bench");
     install(root, &["--prefix".to_owned(), directory.display().to_string()])?;
-    execute(cargo(root).args(["build", "--release", "--quiet", "-p", "oxkeeper"]))?;
+    if std::env::var_os("OXKEEPER_BIN").is_none() {
+        execute(cargo(root).args(["build", "--release", "--quiet", "-p", "oxkeeper"]))?;
+    }
+
     let original = original_library()?;
     let oxkeeper = directory.join("lib/libzookeeper_mt.so.2");
     let program = directory.join("bench");
