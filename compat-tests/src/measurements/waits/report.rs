@@ -11,19 +11,17 @@ const PUBLISHED: &[(&str, &str)] = &[
     ("3 voters/write/leader", "Write on the leader"),
     ("3 voters/write/follower", "Write"),
     ("3 voters/sync/leader", "`sync` on the leader"),
+    ("3 voters/sync behind a write/leader", "`sync` on the leader, behind another client's write"),
     ("3 voters/sync/follower", "`sync`"),
     ("5 voters/sync/follower", "`sync`, five voters"),
     ("3 voters/open a session/follower", "Open a session"),
     ("3 voters/pass a lock/follower", "Pass a lock"),
     ("3 voters/200 writes/follower", "200 pipelined writes"),
-    ("3 voters/40 x (write, 100 kB read)/follower", "40 pipelined writes and 100 kB reads"),
+    ("3 voters/20 x (write, 300 kB read)/follower", "20 pipelined writes and 300 kB reads"),
     ("3 voters/leader killed/follower", "Write while the leader crashes"),
     ("3 voters/leader stopped/follower", "Write while the leader stops"),
-    ("3 voters/rejoin/follower", "Rejoin of a crashed follower (up to 8 fsyncs)"),
-    (
-        "dataLogDir/rejoin/leader",
-        "Rejoin of a crashed leader, with `dataLogDir` (up to 13 round trips)",
-    ),
+    ("3 voters/rejoin/follower", "Rejoin of a crashed follower"),
+    ("dataLogDir/rejoin/leader", "Rejoin of a crashed leader, with `dataLogDir`"),
 ];
 
 /// Replaces the marked table of the performance page. A worse row is published too, in bold.
