@@ -2,7 +2,7 @@
 //!
 //! rustls derives and updates the keys, and AWS-LC encrypts. Using the record layer of rustls too
 //! would copy each record twice, need more memory per idle connection, and not survive a reload.
-//! `docs/internals/tls.md` has the measurements and the rules that this file follows.
+//! `docs/internals/tls.md` has the rules that this file follows.
 
 mod cipher;
 mod handoff;

@@ -3,7 +3,7 @@
 //!
 //! Huge pages save TLB misses, and the kernel frees the memory of a killed process sooner. The
 //! kernel closes the process's connections only after that, so the other members also notice sooner
-//! that a leader has died. `docs/internals/tuning.md` has the measurements.
+//! that a leader has died.
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 

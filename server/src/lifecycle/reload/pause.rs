@@ -2,8 +2,8 @@
 //! at risk.
 //!
 //! Most of the pause is loading the snapshot and replaying the log. The baseline costs below are
-//! for a release build on the machine of `docs/performance.md`. They are scaled by the speed of
-//! this process's own startup, and by how busy the machine is during the reload.
+//! for a release build on a small virtual machine. They are scaled by the speed of this process's
+//! own startup, and by how busy the machine is during the reload.
 //!
 //! The estimate omits fsync time, although a member needs several fsyncs in a row to reload and
 //! rejoin.
