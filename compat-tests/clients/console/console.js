@@ -173,7 +173,7 @@ async function alone([base]) {
   await page.click('#tab-who');
   await has('#owners', 'digest:<img src=x>');
   await picture('who');
-  await page.click('#owners a[href^="#/tree/"]');
+  await clickDuringRefresh('#owners a[href^="#/tree/"]');
   await has('#owner', 'Ephemeral, owned by session 0x');
   await page.click('#owner a');
   await has('#ephemerals', '/lock/<b>-lock-0000000000');
