@@ -171,7 +171,7 @@ macro_rules! shell {
             #[cfg(target_arch = "s390x")]
             std::arch::naked_asm!("jg {}", sym $log);
             #[cfg(target_arch = "powerpc64")]
-            compile_error!("the C library does not support ppc64: Rust 1.88 has no assembly for it");
+            compile_error!("the C library does not support ppc64");
         }
     };
 }

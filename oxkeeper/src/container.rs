@@ -159,7 +159,7 @@ fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
         |file: &PathBuf| bounded::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [default_file, fallback_file] = jaas_files(variable);
     let files = [
-        Some(fallback_file).filter(|_| security_settings::requires_client_sasl(variable)),
+        security_settings::requires_client_sasl(variable).then_some(fallback_file),
         Some(default_file),
     ];
     let file =

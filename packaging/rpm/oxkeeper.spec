@@ -24,11 +24,11 @@ Summary: Drop-in replacement for Apache ZooKeeper
 License: @PROGRAM_LICENCES@
 Source0: oxkeeper-%{version}.tar.xz
 BuildRequires: binutils
-BuildRequires: cargo >= 1.88
+BuildRequires: cargo >= 1.100
 BuildRequires: gcc
 BuildRequires: gzip
 BuildRequires: pkgconfig
-BuildRequires: rust >= 1.88
+BuildRequires: rust >= 1.100
 Requires: bash, coreutils, findutils, grep, sed, util-linux
 Requires(pre): shadow-utils
 Provides: zookeeper = @ZOOKEEPER@

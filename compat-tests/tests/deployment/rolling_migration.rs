@@ -304,8 +304,8 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
             .collect();
         assert!(differing_paths.is_empty(), "server {}: {differing_paths:?}", index + 1);
     }
-    for index in 0..3 {
-        paths.extend(write(&ensemble.members[index].server, &format!("through{index}-")));
+    for (index, member) in ensemble.members[..3].iter().enumerate() {
+        paths.extend(write(&member.server, &format!("through{index}-")));
     }
     ensemble.assert_same_tree_on_all();
     let grown = read_tree(ensemble.address(1));

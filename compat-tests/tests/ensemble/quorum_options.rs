@@ -763,8 +763,8 @@ fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
         ensemble.spawn(index);
     }
     // Without these limits, the second election would begin after ten minutes.
-    for index in 0..2 {
-        let log = ensemble.members[index].server.log_path();
+    for (index, member) in ensemble.members[..2].iter().enumerate() {
+        let log = member.server.log_path();
         let elections = || {
             fs::read_to_string(&log).map_or(0, |text| text.matches("New election. My id").count())
         };

@@ -63,7 +63,7 @@ fn create_initial_data(ensemble: &mut Ensemble, local_sessions: bool) -> Option<
     );
     client.call("known", &request::path(op::SYNC, "/"));
     let line = client.connections.get("known").expect("a session");
-    Some((line.session, line.password.clone())).filter(|_| !local_sessions)
+    (!local_sessions).then(|| (line.session, line.password.clone()))
 }
 
 /// Stops the other members and waits until the first one is read-only.

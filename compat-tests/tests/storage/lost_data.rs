@@ -442,8 +442,8 @@ fn the_runbook_recovers_two_members_with_a_log_gap() {
 fn adding_members_by_rolling_restart_causes_no_split_brain() {
     let mut ensemble =
         Ensemble::new("three become five", &Plan::new(&[server_under_test(); 5], &[]));
-    for index in 0..3 {
-        let file = ensemble.members[index].server.configuration();
+    for member in &ensemble.members[..3] {
+        let file = member.server.configuration();
         let text = fs::read_to_string(&file).expect("zoo.cfg");
         let is_old = |line: &&str| !line.starts_with("server.4") && !line.starts_with("server.5");
         fs::write(

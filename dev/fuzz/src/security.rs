@@ -3,7 +3,7 @@
 
 use crate::assert_bounded_memory;
 use crate::tls_script::Fixture;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use oxkeeper_java_text::pattern::Pattern;
 use oxkeeper_kerberos::{Kerberos, Profile};
 use oxkeeper_keystore::{Certificate, NameKind, SanIdentity, is_distinguished_name};

@@ -1,5 +1,4 @@
-//! Checks of what the project builds on: the licences and advisories of its dependencies, and the
-//! oldest Rust that it supports.
+//! Checks of what the project builds on: the licences and advisories of its dependencies.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,9 +25,6 @@ const PERMISSIVE: &[&str] = &[
 
 /// Further licences for what only tests use, such as cbindgen.
 const FOR_TESTS: &[&str] = &["MPL-2.0"];
-
-/// `rust-version` of the workspace.
-const OLDEST_RUST: &str = env!("CARGO_PKG_RUST_VERSION");
 
 /// Checks that every dependency can be used under an allowed licence.
 ///
@@ -114,41 +110,6 @@ pub(crate) fn without_aws_lc_build(triple: &str) -> [String; 2] {
 /// The target triple of this machine's architecture on GNU/Linux.
 pub(crate) fn native_triple() -> String {
     format!("{}-unknown-linux-gnu", std::env::consts::ARCH)
-}
-
-/// Runs `cargo check` of the oldest supported Rust: on the workspace, or with these arguments.
-///
-/// # Errors
-/// If that Rust cannot be installed, or refuses the code.
-pub(crate) fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let oldest = |program: &str| {
-        let mut command = Command::new("rustup");
-        command.args(["run", OLDEST_RUST, program]).current_dir(root);
-        command
-    };
-    if output(oldest("rustc").arg("--version")).is_err() {
-        let mut install = Command::new("rustup");
-        install.args([
-            "toolchain",
-            "install",
-            "--profile=minimal",
-            "--no-self-update",
-            OLDEST_RUST,
-        ]);
-        execute(&mut install).map_err(|reason| {
-            format!(
-                "cannot install Rust {OLDEST_RUST}, which takes rustup and its server: {reason}"
-            )
-        })?;
-    }
-    execute(oldest("rustc").arg("--version"))?;
-    let mut check = oldest("cargo");
-    check.args(["check", "--keep-going", "--target-dir"]).arg(target().join("oldest"));
-    check.args(["--config", UNOPTIMISED]).args(without_aws_lc_build(&native_triple()));
-    if arguments.is_empty() {
-        check.arg("--workspace");
-    }
-    execute(check.args(arguments))
 }
 
 #[cfg(test)]

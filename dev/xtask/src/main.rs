@@ -87,11 +87,6 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         macos::check,
     ),
     (
-        "oldest-rust",
-        "[option...]: runs cargo check of the oldest supported Rust",
-        dependencies::oldest_rust,
-    ),
-    (
         "dist",
         "[KIND...] [option...]: builds packages, tarballs and images in target/dist",
         dist::run,

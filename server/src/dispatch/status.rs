@@ -54,7 +54,7 @@ impl SharedStatus {
     /// Changes the status, unless the server is stopping: that is final.
     pub(crate) fn set(&self, status: Status) {
         let unless_stopping = |current| (current != Status::Stopping as u8).then_some(status as u8);
-        let _ = self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, unless_stopping);
+        let _ = self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, unless_stopping);
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -193,8 +193,8 @@ fn members_repair_their_logs_in_an_election() {
         fs::write(log, "").expect("a log");
     }
     ensemble.kill(2);
-    for index in 0..2 {
-        ensemble.members[index].server.wait_for_log("intact again");
+    for member in &mut ensemble.members[..2] {
+        member.server.wait_for_log("intact again");
     }
     for index in 0..2 {
         ensemble.kill(index);

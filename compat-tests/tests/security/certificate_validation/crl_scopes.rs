@@ -79,7 +79,7 @@ fn crl_scope_must_cover_the_peer_certificate() {
             .request("/CN=peer", Some(&root), &format!("{LEAF_EXTENSIONS}\n{extensions}"))
             .issue();
         let list = |&(scope, is_listed): &(&str, bool)| {
-            files.scoped_crl(&root, scope, Some(&peer).filter(|_| is_listed))
+            files.scoped_crl(&root, scope, is_listed.then_some(&peer))
         };
         let crls = files.concatenate(scopes.iter().map(list).collect::<Vec<_>>().iter());
         let case = format!("{extensions:?} with {scopes:?}");
@@ -102,7 +102,7 @@ fn an_intermediate_ca_is_revoked_unless_a_crl_in_scope_says_otherwise() {
     ] {
         let mut crls = vec![files.scoped_crl(&middle, "onlyuser=TRUE", None)];
         crls.extend(scopes.iter().map(|&(scope, is_listed)| {
-            files.scoped_crl(&root, scope, Some(&middle).filter(|_| is_listed))
+            files.scoped_crl(&root, scope, is_listed.then_some(&middle))
         }));
         let crls = files.concatenate(crls.iter());
         assert_verdict(&keys, &root.certificate, &crls, expected, &format!("{scopes:?}"));

@@ -63,12 +63,11 @@ impl SeededHasher {
 impl Hasher for SeededHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            self.fold(u64::from_le_bytes(chunk.try_into().expect("eight bytes")));
+        let (chunks, rest) = bytes.as_chunks();
+        for chunk in chunks {
+            self.fold(u64::from_le_bytes(*chunk));
         }
 
-        let rest = chunks.remainder();
         let mut last = [0u8; 8];
         last[..rest.len()].copy_from_slice(rest);
         self.fold(u64::from_le_bytes(last) ^ (bytes.len() as u64) << 56);

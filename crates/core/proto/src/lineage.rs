@@ -24,9 +24,7 @@ impl Mark {
     /// it may be computed on the commit path.
     pub fn of(payload: &[u8]) -> Self {
         let Some(header) = payload.get(..HEADER_LENGTH) else { return Self::UNKNOWN };
-        let words = header
-            .chunks_exact(8)
-            .map(|word| u64::from_be_bytes(word.try_into().expect("eight bytes")));
+        let words = header.as_chunks().0.iter().map(|word| u64::from_be_bytes(*word));
         let mixed = words.fold(0xcbf2_9ce4_8422_2325_u64, |sum, word| {
             let sum = (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             sum ^ (sum >> 32)

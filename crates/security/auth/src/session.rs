@@ -1,7 +1,7 @@
 //! Passwords of sessions, with which a client moves its session to another server.
 
 use core::fmt;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use oxkeeper_proto::{KeyRecord, SessionId, mutant};
 use sha2::Sha256;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};

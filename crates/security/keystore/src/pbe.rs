@@ -4,13 +4,13 @@ use crate::der::{self, Malformed, Reader};
 use crate::{StoreError, StoreType, oid};
 use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockDecryptMut, KeyIvInit, StreamCipher};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyIvInit, StreamCipher};
 use ccm::Ccm;
 use ccm::aead::{self, Aead};
-use ccm::consts::{U5, U8, U12, U16};
+use ccm::consts::{U8, U12, U16};
 use hmac::digest::Digest;
-use hmac::digest::core_api::BlockSizeUser;
-use hmac::{Mac, SimpleHmac};
+use hmac::digest::block_api::BlockSizeUser;
+use hmac::{KeyInit, Mac, SimpleHmac};
 use md5::Md5;
 use rc4::Rc4;
 use sha1::Sha1;
@@ -182,8 +182,8 @@ pub(crate) fn decrypt(
     };
 
     check_plaintext(match name.as_str() {
-        oid::PBE_SHA1_RC4_128 => pkcs12(stream::<Rc4<U16>>, 16),
-        oid::PBE_SHA1_RC4_40 => pkcs12(stream::<Rc4<U5>>, 5),
+        oid::PBE_SHA1_RC4_128 => pkcs12(stream::<Rc4>, 16),
+        oid::PBE_SHA1_RC4_40 => pkcs12(stream::<Rc4>, 5),
         oid::PBE_SHA1_DES_EDE3 => pkcs12(cbc::<des::TdesEde3>, 24),
         oid::PBE_SHA1_DES_EDE2 => pkcs12(cbc::<des::TdesEde2>, 16),
         oid::PBE_SHA1_RC2_128 => pkcs12(cbc::<rc2::Rc2>, 16),
@@ -274,11 +274,11 @@ fn checked_iterations(iterations: u32) -> Result<u32, Failure> {
 
 fn cbc<C>(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, Failure>
 where
-    Decryptor<C>: KeyIvInit + BlockDecryptMut,
-    C: BlockDecryptMut + cbc::cipher::BlockCipher,
+    Decryptor<C>: KeyIvInit,
+    C: BlockCipherDecrypt,
 {
     let cipher = Decryptor::<C>::new_from_slices(key, iv).map_err(|_| Failure::Malformed)?;
-    cipher.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Failure::Password)
+    cipher.decrypt_padded_vec::<Pkcs7>(data).map_err(|_| Failure::Password)
 }
 
 fn stream<C: aead::KeyInit + StreamCipher>(

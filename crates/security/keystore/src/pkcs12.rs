@@ -137,7 +137,9 @@ fn attributes(mut bag: Reader<'_>) -> Result<BagAttributes, Malformed> {
                 let units = values
                     .next()?
                     .body
-                    .chunks_exact(2)
+                    .as_chunks::<2>()
+                    .0
+                    .iter()
                     .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
                 found.alias = Some(String::from_utf16_lossy(&units.collect::<Vec<_>>()));
             }

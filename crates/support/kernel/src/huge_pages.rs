@@ -143,7 +143,7 @@ fn is_fully_resident(pages: &File, block: usize, block_bytes: usize) -> io::Resu
     pages.read_exact_at(&mut entries, (block / page_size() * PAGEMAP_ENTRY_BYTES) as u64)?;
 
     // Bit 63 of an entry says that the page is present.
-    Ok(entries.chunks_exact(PAGEMAP_ENTRY_BYTES).all(|entry| entry[7] & 0x80 != 0))
+    Ok(entries.as_chunks::<PAGEMAP_ENTRY_BYTES>().0.iter().all(|entry| entry[7] & 0x80 != 0))
 }
 
 #[cfg(test)]

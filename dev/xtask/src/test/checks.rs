@@ -153,7 +153,6 @@ fn remaining_table() -> Vec<Step> {
             Step::new("fallbacks", &["cargo", "test", "-p", "oxkeeper-kernel", "--lib"])
                 .args(&["--features", "portable", "--config", UNOPTIMISED, "--target-dir"])
                 .args(&[lint_directory()]),
-            Step::xtask("oldest Rust", &["oldest-rust"]),
             Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
             Step::new("Python lint", &["sh", "-ec", PYTHON_LINT])
                 .env("TOOLS", crate::clients::directory("ruff/bin"))

@@ -78,7 +78,7 @@ impl Permit {
     fn wait_for(attached: &Arc<AttachedServer>) -> io::Result<Self> {
         let started = Instant::now();
         let add = |count| (count < MAX_DOWNLOADS).then_some(count + 1);
-        while attached.downloads.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_err() {
+        while attached.downloads.0.try_update(Ordering::SeqCst, Ordering::SeqCst, add).is_err() {
             if started.elapsed() > QUEUE_TIMEOUT || attached.services.is_stopping() {
                 return Err(io::Error::other("too many downloads are running"));
             }

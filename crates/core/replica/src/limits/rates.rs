@@ -153,7 +153,7 @@ impl Limit {
             let cost_ns = amount.saturating_mul(NS_PER_S).div_ceil(rate.get());
 
             let mut debt_ns = 0;
-            let _ = paid_ns.fetch_update(Relaxed, Relaxed, |paid_ns| {
+            let _ = paid_ns.try_update(Relaxed, Relaxed, |paid_ns| {
                 let ahead_ns = paid_ns.saturating_sub(now_ns).saturating_add(cost_ns);
                 debt_ns = ahead_ns.saturating_sub(BURST_NS);
                 // A count-only rule does not charge a request that exceeds the rate. No request is

@@ -140,7 +140,7 @@ impl World {
     }
 
     fn submit(&mut self) {
-        let submissions: Vec<Input> = self.front.submissions().drain(..).collect();
+        let submissions: Vec<Input> = std::mem::take(self.front.submissions());
         for input in submissions {
             self.handle(input);
         }

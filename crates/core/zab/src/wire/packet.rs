@@ -426,11 +426,11 @@ pub fn encode_milestones(milestones: &[Milestone]) -> Bytes {
 /// Reads what [`encode_milestones`] writes, without an incomplete last entry.
 pub fn decode_milestones(data: Option<&[u8]>) -> Vec<Milestone> {
     let long = |bytes: &[u8]| i64::from_be_bytes(bytes.try_into().expect("eight bytes"));
-    let milestone = |piece: &[u8]| Milestone {
+    let milestone = |piece: &[u8; MILESTONE_BYTES]| Milestone {
         zxid: Zxid(long(&piece[..8])),
         mark: Mark(long(&piece[8..]).cast_unsigned()),
     };
-    data.unwrap_or_default().chunks_exact(MILESTONE_BYTES).map(milestone).collect()
+    data.unwrap_or_default().as_chunks().0.iter().map(milestone).collect()
 }
 
 const MILESTONE_BYTES: usize = 16;

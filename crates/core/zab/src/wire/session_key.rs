@@ -68,7 +68,7 @@ impl KeyReport {
 
     /// Reads the complete reports of a packet.
     pub(crate) fn from_packet(packet: &Packet) -> Vec<Self> {
-        let read = |bytes: &[u8]| {
+        let read = |bytes: &[u8; Self::BYTES]| {
             let mut r = Reader::new(bytes);
             Some(Self {
                 sid: Sid(r.long().ok()?),
@@ -80,7 +80,7 @@ impl KeyReport {
             })
         };
         let data = packet.data.as_deref().unwrap_or_default();
-        data.chunks_exact(Self::BYTES).filter_map(read).collect()
+        data.as_chunks().0.iter().filter_map(read).collect()
     }
 }
 

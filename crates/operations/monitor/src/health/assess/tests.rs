@@ -97,7 +97,7 @@ pub(super) fn member(role: Role) -> Facts {
         is_unlisted_observer: false,
         has_auto_reconfig: false,
         has_oracle: false,
-        leader: Some(leader).filter(|_| role != Role::Looking),
+        leader: (role != Role::Looking).then_some(leader),
         config,
         pending_config: None,
         last_leader_contact_ms: None,
