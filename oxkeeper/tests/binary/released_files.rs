@@ -40,6 +40,7 @@ releases! {
     v0_6_0 "0.6.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
     v0_7_0 "0.7.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
     v0_8_0 "0.8.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
+    v0_9_0 "0.9.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
 }
 
 #[test]

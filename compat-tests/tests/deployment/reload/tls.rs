@@ -18,7 +18,7 @@ use oxkeeper_compat_tests::servers::subject::tls::{CIPHER_SUITES, key_store_path
 use oxkeeper_compat_tests::servers::subject::{
     Server, TemporaryDirectory, free_port, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::support::released::{self, run_ok};
+use oxkeeper_compat_tests::support::released::run_ok;
 use oxkeeper_testkit::ChildGuard;
 
 use crate::reload::pause::PausedReload;
@@ -322,48 +322,4 @@ fn a_key_update_after_a_reload_closes_the_connection_cleanly() {
         send(format!("{command}\n").as_bytes());
         wait_for("<<< TLS 1.3, Alert [length 0002], warning close_notify");
     }
-}
-
-/// On the unified port, 0.8.0 would take an exported TLS connection for a plaintext one.
-#[test]
-#[ignore = "needs the repository's history, and minutes to build that release"]
-fn reloading_from_or_to_version_0_8_0_closes_tls_connections() {
-    let old = version_0_8_0();
-    for (from, to) in [(&old, &oxkeeper_binary()), (&oxkeeper_binary(), &old)] {
-        let mut site = Site::start(|Standalone { server, installation, .. }| {
-            // The manual's step before a downgrade: 0.8.0 rejects secret session passwords.
-            configure(server, &[("oxkeeper.compatibleWith", "3.9")]);
-            installation.link(from);
-            reload(server);
-        });
-        site.standalone.installation.link(to);
-        let result = reload(&site.standalone.server);
-        site.assert_closed(&result, &Site::TLS_CLIENTS);
-
-        let tunnel = Tunnel::with_certificate(site.standalone.server.port);
-        assert!(is_connected(&mut Client::resume(tunnel.address, &site.clients[3].session)));
-    }
-}
-
-#[test]
-#[ignore = "needs the repository's history, and minutes to build that release"]
-fn version_0_8_0_closes_tls_connections_that_were_exported_for_another_binary() {
-    let mut site = Site::start(|_| ());
-    let script = format!(
-        "#!/bin/bash\n[ -n \"$OXKEEPER_RELOAD_STATE\" ] && exec {:?} \"$@\"\nexec {:?} \"$@\"\n",
-        version_0_8_0(),
-        oxkeeper_binary()
-    );
-    site.standalone.installation.write(script.as_bytes(), 0o755);
-
-    let result = reload(&site.standalone.server);
-    site.assert_closed(&result, &Site::TLS_CLIENTS);
-}
-
-/// The last release that cannot import TLS connections.
-pub(super) fn version_0_8_0() -> std::path::PathBuf {
-    if released::PREVIOUS_VERSION == "0.8.0" {
-        return released::previous();
-    }
-    released::previous()
 }

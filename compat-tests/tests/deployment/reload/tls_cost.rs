@@ -14,13 +14,13 @@ use oxkeeper_compat_tests::servers::subject::{
     Server, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::servers::tools::raise_open_file_limit;
+use oxkeeper_compat_tests::support::released;
 use oxkeeper_server::tls::{Context, Family, Options, Phase, Side};
 use oxkeeper_testkit::TIMEOUT;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use crate::reload::Standalone;
 use crate::reload::sessions::SESSION_TIMEOUT_MS;
-use crate::reload::tls::version_0_8_0;
 
 const CLIENTS: usize = 5000;
 const RELOADS: usize = 11;
@@ -149,20 +149,15 @@ impl Subject {
 }
 
 #[test]
-#[ignore = "soak: prints figures, and builds 0.8.0"]
+#[ignore = "soak: prints figures, and builds the previous release"]
 fn measure_the_pause_and_memory_with_5000_tls_clients() {
     raise_open_file_limit(3 * CLIENTS + 2000);
     let files = TemporaryDirectory::new();
     let ca = files.path.join("ca.pem");
     let contexts = issue_clients(&ca);
 
-    let old = version_0_8_0();
-    let mut closing = Subject::start("0.8.0, TLS", &old, &ca, Some(&contexts));
-    closing.reload(0);
-    closing.print_pause();
-
     let mut subjects = [
-        Subject::start("0.8.0, plaintext", &old, &ca, None),
+        Subject::start("previous release, TLS", &released::previous(), &ca, Some(&contexts)),
         Subject::start("this version, plaintext", &oxkeeper_binary(), &ca, None),
         Subject::start("this version, TLS", &oxkeeper_binary(), &ca, Some(&contexts)),
     ];
