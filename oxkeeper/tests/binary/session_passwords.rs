@@ -2,7 +2,7 @@
 
 use crate::ensemble::Ensemble;
 use oxkeeper_proto::records::{ConnectRequest, ConnectResponse};
-use oxkeeper_proto::{Reader, Record as _, SessionId};
+use oxkeeper_proto::{KeyRecord, Reader, Record as _, SessionId, SessionKey};
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::{RealDisk, session_key};
 use oxkeeper_testkit::{TIMEOUT, launcher, wait_for, wait_for_ok, wait_until};
@@ -217,7 +217,7 @@ fn the_key_is_only_in_its_private_file_which_a_restore_keeps() {
 }
 
 #[test]
-fn a_lost_key_costs_only_the_sessions_and_an_unreadable_one_is_kept() {
+fn a_lost_key_costs_no_session_and_an_unreadable_one_is_kept() {
     let mut ensemble = Ensemble::new();
     start_standalone(&mut ensemble, 1, "");
     let session = open(&ensemble, 1);
@@ -232,7 +232,7 @@ fn a_lost_key_costs_only_the_sessions_and_an_unreadable_one_is_kept() {
     ensemble.spawn(1);
     let status = expect_status(&ensemble, &[1], "sessions: not protected: this server has not");
     assert!(status.contains("cannot read"), "{status}");
-    assert_eq!(connect(&ensemble, 1, session.id, session.password).err(), Some(Refusal::NoAnswer));
+    assert_eq!(resume(&ensemble, 1, &session).password, session.password);
 
     ensemble.kill(1);
     fs::remove_dir(&path).unwrap();
@@ -248,8 +248,43 @@ fn a_lost_key_costs_only_the_sessions_and_an_unreadable_one_is_kept() {
     fs::write(&path, "corrupt").unwrap();
     ensemble.spawn(1);
     assert!(open(&ensemble, 1).is_secret());
-    assert_eq!(connect(&ensemble, 1, session.id, session.password).err(), Some(Refusal::NoAnswer));
+    assert_eq!(resume(&ensemble, 1, &session).password, session.password);
     ensemble.connect(1).get("/kept", false).unwrap();
+
+    // The client keeps its secret password, which ZooKeeper would reject.
+    ensemble.kill(1);
+    start_standalone(&mut ensemble, 1, COMPATIBLE);
+    expect_status(&ensemble, &[1], "rollback: may cost sessions: the key of");
+}
+
+#[test]
+fn the_key_that_covers_the_sessions_wins_against_a_leftover_one() {
+    let mut ensemble = start_protected("");
+    let session = open(&ensemble, 1);
+    ensemble.create(1, "/last");
+    for id in 2..=3 {
+        ensemble.wait_until_logged(id, "/last");
+    }
+    ensemble.kill_all();
+
+    let directory = ensemble.home(3).join("version-2");
+    let Stored::Valid(own) = session_key::read(&*RealDisk::shared(), &directory) else {
+        panic!("server 3 has stored the key")
+    };
+    let generation = own.generation + 100;
+    let leftover = KeyRecord { key: SessionKey([9; 32]), first: generation, generation, ..own };
+    session_key::write(&RealDisk::shared(), &directory, &leftover).unwrap();
+
+    ensemble.spawn(3);
+    ensemble.spawn(2);
+    for id in [2, 3] {
+        assert_eq!(resume(&ensemble, id, &session).password, session.password);
+        assert_eq!(steal(&ensemble, id, &session).err(), Some(Refusal::NoAnswer));
+    }
+    let log = ensemble.home(3).join("log");
+    wait_until("the warning", || {
+        fs::read_to_string(&log).unwrap().contains("Replacing the session key")
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::dispatch::services::Services;
 use oxkeeper_admin_api::health::{Rollback, Sessions};
-use oxkeeper_proto::KeyRecord;
+use oxkeeper_proto::{KeyRecord, SessionId};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Blocker, SessionProtection, Sid};
 
@@ -41,7 +41,8 @@ pub(super) fn describe(
             if has_old_server || !is_member { "" } else { "is down, or " }
         )
     });
-    let reports_rollback = has_option || (has_old_server && undrained.is_some());
+    let obstacle = unverifiable_sessions(record, tree).or(undrained);
+    let reports_rollback = has_option || (has_old_server && obstacle.is_some());
 
     Sessions {
         is_protected: protection.blocker.is_none(),
@@ -51,8 +52,20 @@ pub(super) fn describe(
             .map(|(sid, blocker)| format!("{} {}", name(sid), predicate(blocker)))
             .unwrap_or_default(),
         unprotected: tree.sessions().filter(|(session, _)| !is_protected(*session)).count() as u64,
-        rollback: reports_rollback.then(|| rollback(undrained)),
+        rollback: reports_rollback.then(|| rollback(obstacle)),
     }
+}
+
+/// Describes the secret sessions that the key does not cover. Their clients keep whatever password
+/// they have, and ZooKeeper rejects a secret one.
+fn unverifiable_sessions(record: Option<KeyRecord>, tree: &Tree) -> Option<String> {
+    let is_unverifiable = |session: &SessionId| {
+        session.range().is_some() && !record.is_some_and(|record| record.covers(*session))
+    };
+    let count = tree.sessions().map(|(session, _)| session).filter(is_unverifiable).count();
+    (count > 0).then(|| {
+        format!("the key of {count} sessions is missing; restart their clients before a rollback")
+    })
 }
 
 fn predicate(blocker: Blocker) -> &'static str {

@@ -63,8 +63,18 @@ impl KeyRecord {
 
     /// Returns whether a session is in the current range or an earlier one of this key.
     pub fn covers(&self, session: SessionId) -> bool {
+        session.range().is_some_and(|range| self.covers_range(range))
+    }
+
+    /// Returns whether a range is the current one or an earlier one of this key.
+    pub fn covers_range(&self, range: u8) -> bool {
         let max_age = self.generation.saturating_sub(self.first).min(MAX_AGE.into());
-        session.range().is_some_and(|range| u32::from(self.range().wrapping_sub(range)) <= max_age)
+        u32::from(self.range().wrapping_sub(range)) <= max_age
+    }
+
+    /// Returns whether two ensembles have each agreed on one of these keys.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        self.key != other.key && self.is_shared && other.is_shared
     }
 
     /// Returns whether every leader accepts the derived password of a secret session, so that its

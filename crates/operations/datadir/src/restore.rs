@@ -732,7 +732,7 @@ pub fn write(
     if restored.tree.sessions().any(|(session, _)| session.range().is_some()) && !key.exists() {
         restored.notes.push(format!(
             "The kept sessions have secret passwords, but {} is missing. Copy that file from a \
-             former member before you start, or their clients cannot resume them",
+             former member before you start, or those sessions accept any password",
             key.display()
         ));
     }

@@ -41,6 +41,9 @@ pub enum PasswordCheck {
         /// Whether it comes from the session key.
         is_secret: bool,
     },
+    /// No key of this server covers the session, so it cannot tell the owner's password from any
+    /// other. It accepts the password, and answers with the same one: the key may return.
+    Unverifiable,
     /// The password is refused here, but another server may accept it. The client must not be told
     /// that a live session has expired.
     InDoubt,
@@ -118,13 +121,18 @@ impl SessionPasswords {
         }
 
         let is_covered = key.as_ref().is_some_and(|(record, _)| record.covers(session));
-        if !is_ordinary {
-            return if is_covered { PasswordCheck::Wrong } else { PasswordCheck::InDoubt };
-        }
-
         // `derived-password-is-refused`: the range may be newer than this server's record. But its
         // announcement precedes its sessions, so that is impossible for one in the tree.
         let is_known = is_covered || is_in_tree || mutant!(UnknownRangeAccepted);
+        if !is_ordinary {
+            return match (is_covered, is_in_tree) {
+                (true, _) => PasswordCheck::Wrong,
+                // Anybody can compute the derived password, so a refusal would only hit the owner.
+                (false, true) => PasswordCheck::Unverifiable,
+                (false, false) => PasswordCheck::InDoubt,
+            };
+        }
+
         let is_protected = key.as_ref().is_some_and(|(record, _)| record.protects(session));
         if is_known && !is_protected { as_ordinary } else { PasswordCheck::InDoubt }
     }
@@ -136,7 +144,7 @@ impl SessionPasswords {
 
 #[cfg(test)]
 mod tests {
-    use super::PasswordCheck::{Accepted, InDoubt, Wrong};
+    use super::PasswordCheck::{Accepted, InDoubt, Unverifiable, Wrong};
     use super::*;
     use oxkeeper_proto::{KeyPhase, SessionKey};
 
@@ -178,9 +186,9 @@ mod tests {
             (Some(Closing), Some(5), true, [SECRET, ORDINARY, Wrong]),
             (Some(Open), Some(4), false, [SECRET, ORDINARY, Wrong]),
             (Some(Closed), Some(6), false, [SECRET, InDoubt, InDoubt]),
-            (Some(Open), Some(9), true, [SECRET, ORDINARY, InDoubt]),
+            (Some(Open), Some(9), true, [SECRET, ORDINARY, Unverifiable]),
             (Some(Open), None, true, [Wrong, ORDINARY, Wrong]),
-            (None, Some(5), true, [InDoubt, ORDINARY, InDoubt]),
+            (None, Some(5), true, [Unverifiable, ORDINARY, Unverifiable]),
             (None, Some(5), false, [InDoubt; 3]),
             (None, None, false, [Wrong, ORDINARY, Wrong]),
         ] {

@@ -47,6 +47,8 @@ pub(super) struct Connection {
     /// Whether the client has presented or received the session's secret password on this
     /// connection, and has not received the derived one since.
     pub has_secret_password: bool,
+    /// The password of the connect request, until the response, if this server cannot verify it.
+    pub password_to_echo: Option<[u8; 16]>,
     /// Whether the connection is left out of listings, see [`super::Front::hide`].
     pub is_hidden: bool,
     pub uses_secure_port: bool,
@@ -112,6 +114,7 @@ impl Connections {
             timeout_ms: 0,
             supports_read_only: false,
             has_secret_password: false,
+            password_to_echo: None,
             is_hidden: false,
             uses_secure_port: false,
             is_closed_by_server: false,

@@ -230,8 +230,10 @@ impl Front {
         // session's other connection first, which lets anyone disconnect a client.
         let is_in_tree = context.tree.session_timeout_ms(session).is_some();
         let password = password.unwrap_or_default();
-        let is_secret = match self.schemes.passwords().check(session, password, is_in_tree) {
+        let check = self.schemes.passwords().check(session, password, is_in_tree);
+        let is_secret = match check {
             PasswordCheck::Accepted { is_secret } => is_secret,
+            PasswordCheck::Unverifiable => true,
             PasswordCheck::InDoubt if !mutant!(DoubtExpires) => {
                 return self.refuse_doubtful_password(context, session, is_in_tree);
             }
@@ -249,6 +251,9 @@ impl Front {
         connection.stage = Stage::Opening;
         connection.session = session;
         connection.has_secret_password = is_secret;
+        if check == PasswordCheck::Unverifiable {
+            connection.password_to_echo = Some(password.try_into().unwrap_or_default());
+        }
         let timeout_ms = connection.timeout_ms;
         self.submissions.push(Input::ReopenSession { connection: id, session, timeout_ms });
         Flow::Pause
@@ -323,6 +328,10 @@ impl Front {
     /// has presented the derived password never gets the secret one, because anybody can compute
     /// the former.
     fn issue_password(&mut self, id: ConnId, answer: &SessionAnswer) -> [u8; PASSWORD_BYTES] {
+        if let Some(password) = self.connection(id).and_then(|it| it.password_to_echo.take()) {
+            return password;
+        }
+
         let is_new = answer.created_ms.is_some();
         let may_be_secret = self.connection(id).is_some_and(|it| is_new || it.has_secret_password);
         let passwords = self.schemes.passwords();

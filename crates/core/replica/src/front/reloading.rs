@@ -133,6 +133,7 @@ impl Front {
             established_ms,
             ref stats,
             generation: _,
+            password_to_echo: _,
             is_hidden: _,
             is_closed_by_server: _,
             last_touch: _,

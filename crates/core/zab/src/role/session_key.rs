@@ -5,6 +5,7 @@ use crate::config::options::SessionKeyOptions;
 use crate::config::quorum::Sid;
 use crate::interface::output::{ClientEvent, Output};
 use crate::wire::session_key::{KeyAnnouncement, KeyReport};
+use log::warn;
 use oxkeeper_proto::{KeyPhase, KeyRecord};
 use std::collections::VecDeque;
 
@@ -44,6 +45,13 @@ impl SessionKeyState {
 
     /// Takes a record, and writes it if it has changed.
     pub(crate) fn set_record(&mut self, record: KeyRecord, outputs: &mut VecDeque<Output>) {
+        if self.record.is_some_and(|own| own.conflicts_with(&record)) {
+            warn!(
+                "Replacing the session key in oxkeeper.key with another ensemble's key, which the \
+                 leader has chosen. Sessions of the replaced key accept any password until they \
+                 end. Check that no member's directory has files of another ensemble"
+            );
+        }
         if self.record != Some(record) {
             self.record = Some(record);
             self.drain = Drain::NotStarted;

@@ -59,6 +59,17 @@ impl Census {
         self.reports.iter().filter(|report| self.members.contains(&report.sid))
     }
 
+    /// Returns the records of this leader and of the members.
+    fn records(&self) -> impl Iterator<Item = KeyRecord> {
+        let reported = self.of_members().filter(|_| !mutant!(ReportedKeyIgnored));
+        self.reports[0].record.into_iter().chain(reported.flat_map(|it| it.record))
+    }
+
+    fn has_conflicting_keys(&self) -> bool {
+        let first = self.records().find(|it| it.is_shared);
+        first.is_some_and(|first| self.records().any(|it| it.conflicts_with(&first)))
+    }
+
     fn absent_member(&self) -> Option<Sid> {
         self.members.iter().copied().find(|sid| self.reports.iter().all(|it| it.sid != *sid))
     }
@@ -104,7 +115,8 @@ impl Census {
 
 impl Leading {
     /// Advances the key record as far as the reports allow, and announces any change. A new
-    /// generation needs the `used` ranges; without them, this asks the caller for a second call.
+    /// generation, and a choice between two keys, need the `used` ranges; without them, this asks
+    /// the caller for a second call.
     pub(crate) fn update_session_key(
         &mut self,
         now_ms: u64,
@@ -119,7 +131,13 @@ impl Leading {
             members: members.copied().collect(),
         };
 
-        let mut record = self.merge_records(shared, &census);
+        if used.is_none() && census.has_conflicting_keys() {
+            shared.outputs.push_back(Output::Client(ClientEvent::RangeWanted));
+            shared.session_key = Some(state);
+            return;
+        }
+
+        let mut record = self.merge_records(shared, &census, used);
         let blocker = self.find_blocker(now_ms, shared, &census, record);
         match (blocker, &mut record) {
             (Some((_, Blocker::Old | Blocker::CompatibleWith)), Some(record)) => {
@@ -169,10 +187,22 @@ impl Leading {
     }
 
     /// Returns the latest of the members' records, in its next phase if a quorum has stored it.
-    fn merge_records(&self, shared: &Shared, census: &Census) -> Option<KeyRecord> {
-        let reported = census.of_members().filter(|_| !mutant!(ReportedKeyIgnored));
-        let records = census.reports[0].record.into_iter().chain(reported.flat_map(|it| it.record));
-        let record = records.reduce(|best, it| if it.supersedes(&best) { it } else { best })?;
+    fn merge_records(
+        &self,
+        shared: &Shared,
+        census: &Census,
+        used: Option<&UsedRanges>,
+    ) -> Option<KeyRecord> {
+        // A key that is left over from another ensemble covers no session here.
+        let is_in_use = |record: &KeyRecord| {
+            let is_used = |range: u8| used.is_some_and(|used| used[usize::from(range)]);
+            (0..=u8::MAX).any(|range| is_used(range) && record.covers_range(range))
+        };
+        let record = census.records().reduce(|best, it| {
+            let is_only_one_in_use =
+                it.conflicts_with(&best) && is_in_use(&it) && !is_in_use(&best);
+            if is_only_one_in_use || it.supersedes(&best) { it } else { best }
+        })?;
 
         // `password-keeps-session`: each later leader hears from one of this quorum. An old server
         // stores nothing, so it does not count.
