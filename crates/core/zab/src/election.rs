@@ -44,6 +44,7 @@ pub(crate) mod exclusions;
 mod leader_detector;
 mod notifications;
 mod original_vote;
+mod other_list;
 mod records;
 mod summary;
 #[cfg(test)]

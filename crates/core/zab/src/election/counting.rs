@@ -153,7 +153,10 @@ impl Election {
         let final_vote = Vote { state: PeerState::Looking, version: 0, ..vote };
         if vote.election_epoch == self.round {
             self.records.get_mut(from).counted = Some(Vote { version: 0, ..vote });
-            if self.has_follower_quorum(Tally::Round, &vote) && self.can_lead(Tally::Round, &vote) {
+            if self.has_follower_quorum(Tally::Round, &vote)
+                && self.can_lead(Tally::Round, &vote)
+                && self.rival_of(&vote).is_none()
+            {
                 self.decide(final_vote);
                 return;
             }

@@ -121,12 +121,13 @@ impl Election {
         let bootstrap_rule = self.bootstrap_rule.as_ref().filter(|_| self.is_bootstrap_vote(vote));
         self.has_follower_quorum(Tally::Round, vote)
             && may_win
+            && self.rival_of(vote).is_none()
             && !(self.has_unheard_voter && vote.is_for_empty_server())
             && bootstrap_rule.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
-    fn agrees(&self, tally: Tally, sid: Sid, vote: &Vote) -> bool {
+    pub(super) fn agrees(&self, tally: Tally, sid: Sid, vote: &Vote) -> bool {
         self.records.vote(tally, sid).is_some_and(|other| vote.agrees_with(&other))
     }
 

@@ -27,6 +27,7 @@ impl Election {
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
         let config = notification.config.as_ref().and_then(|config| config.as_ref().ok());
         self.records.record_role(from, vote_of(&notification, notification.version), config);
+        self.record_other_list(from, &notification);
 
         // A silent leader that sends a notification is alive, so its vote is waited for again.
         self.silent.take_if(|silent| *silent == from);
@@ -158,11 +159,10 @@ impl Election {
     /// Updates the record of a voter with its notification.
     fn record_vote(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, 0);
+        let is_for_unlisted = self.is_unlisted(vote.leader);
         let record = self.records.get_mut(from);
         record.last = Some(vote);
-        // A server that is no candidate itself votes for `i64::MIN`.
-        record.is_for_unlisted =
-            !self.voters.contains(&vote.leader) && vote.leader != Sid(i64::MIN);
+        record.is_for_unlisted = is_for_unlisted;
 
         // The vote of a server that leads or follows carries an outdated zxid, so it is no offer.
         if vote.state == PeerState::Looking {

@@ -2,7 +2,7 @@
 //! about the votes of others is read from these records.
 
 use crate::config::Config;
-use crate::config::quorum::Sid;
+use crate::config::quorum::{Quorum, Sid};
 use crate::wire::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
 
@@ -16,6 +16,9 @@ pub(super) struct VoterRecord {
     pub last: Option<Vote>,
     /// Whether that vote was for a candidate that this server did not list.
     pub is_for_unlisted: bool,
+    /// Its last vote for such a candidate, and the quorum rule of its server list, until it
+    /// supports a listed one. See `other_list.rs`.
+    pub other_list: Option<(Vote, Quorum)>,
     /// Its best offer: epoch and zxid.
     pub offer: Option<(i64, i64)>,
     /// Whether it has elected the leader of the last decision, and has not left that leader since.
@@ -70,6 +73,7 @@ impl VoterRecords {
         const UNHEARD: &VoterRecord = &VoterRecord {
             last: None,
             is_for_unlisted: false,
+            other_list: None,
             offer: None,
             is_supporter: false,
             role: None,

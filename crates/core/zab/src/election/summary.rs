@@ -2,7 +2,7 @@
 //! decision.
 
 use super::Election;
-use super::records::Presence;
+use super::records::{Presence, Tally};
 use crate::config::quorum::Sid;
 use crate::interface::waiting::Obstacle;
 use crate::wire::vote::PeerState;
@@ -82,6 +82,12 @@ impl Election {
             .filter(|(from, version)| *version > self.config.version && is_connected(from));
         if let Some((from, version)) = refused {
             return Some(Obstacle::OtherAddress { from, version });
+        }
+
+        if self.has_follower_quorum(Tally::Round, &self.proposal)
+            && let Some((voter, leader)) = self.rival_of(&self.proposal)
+        {
+            return Some(Obstacle::OtherList { voter, leader });
         }
 
         let has_gap = |sid: Sid| self.records.get(sid).presence == Presence::WithGap;

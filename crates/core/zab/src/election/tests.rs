@@ -834,3 +834,54 @@ fn an_emptied_server_withdraws_a_vote_that_has_only_an_epoch() {
     election.notification(1010, Sid(1), notification(Looking, 3, 0, 7, 3));
     assert_eq!(sent(&mut election), [1, 2].map(|to| (to, Looking, 3, 0, 8, 0)));
 }
+
+/// Returns the notification of a voter whose static list has the servers 1 to `count`.
+fn with_list_of(count: i64, notification: Notification) -> Notification {
+    let lines: String = (1..=count).map(|id| format!("server.{id}=h{id}:1:2\n")).collect();
+    Notification { config: Some(Ok(config(&format!("{lines}version=5")))), ..notification }
+}
+
+#[test]
+fn a_quorum_waits_only_if_the_other_list_has_a_quorum_without_it() {
+    for (state, count, epoch, waits) in [
+        (Following, 5, 1, true),
+        (Looking, 5, 1, true),
+        (Following, 5, 0, false),
+        (Following, 4, 1, false),
+    ] {
+        // The other list is heard before the quorum forms, or during the final wait.
+        for order in [[3, 2], [2, 3]] {
+            let mut election = looking(1, CANDIDATE);
+            for from in order {
+                let vote = match from {
+                    2 => notification(Looking, 2, CANDIDATE.zxid, 1, 1),
+                    _ => with_list_of(count, notification(state, count, 0, 1, epoch)),
+                };
+                election.notification(1010, Sid(from), vote);
+            }
+            election.set_disconnected(Sid(3), true);
+            election.tick(60_000);
+
+            assert_eq!(elected(&mut election).is_none(), waits, "{state} {count} {epoch}");
+        }
+    }
+}
+
+#[test]
+fn the_wait_for_another_list_ends_with_a_counted_vote_of_its_voter() {
+    let mut election = looking(1, CANDIDATE);
+    election.notification(1010, Sid(3), with_list_of(5, notification(Following, 5, 0, 1, 1)));
+    election.notification(1010, Sid(2), notification(Looking, 2, CANDIDATE.zxid, 4, 1));
+    let obstacle = crate::Obstacle::OtherList { voter: Sid(3), leader: Sid(5) };
+    assert_eq!(election.obstacle(), Some(obstacle));
+
+    // Server 2 has not heard server 3, and server 3 restarts in an earlier round.
+    election.notification(1020, Sid(2), notification(Leading, 2, CANDIDATE.zxid, 4, 1));
+    election.notification(1030, Sid(3), notification(Looking, 3, CANDIDATE.zxid + 1, 1, 1));
+    election.tick(5000);
+    assert_eq!(elected(&mut election), None);
+
+    election.notification(5010, Sid(3), notification(Looking, 3, CANDIDATE.zxid + 1, 4, 1));
+    election.tick(5210);
+    assert_eq!(elected(&mut election), Some((Following, 3)));
+}

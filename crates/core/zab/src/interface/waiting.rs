@@ -82,6 +82,14 @@ pub enum Obstacle {
         /// The version of that configuration.
         version: u64,
     },
+    /// A voter with another server list was last heard supporting a server that is not listed here
+    /// (`no-leader-beside-other-list`).
+    OtherList {
+        /// That voter.
+        voter: Sid,
+        /// The server that it supports.
+        leader: Sid,
+    },
 }
 
 impl Obstacle {
@@ -89,9 +97,13 @@ impl Obstacle {
     #[must_use]
     pub fn member(self) -> Option<Sid> {
         match self {
-            // The last two name a member too, but they remain when that member stops, since its
+            // The last three name a member too, but they remain when that member stops, since its
             // data still exists. So the member is not returned.
-            Self::Newcomer | Self::Gap | Self::VoterInLaterEpoch(_) | Self::Restored { .. } => None,
+            Self::Newcomer
+            | Self::Gap
+            | Self::VoterInLaterEpoch(_)
+            | Self::Restored { .. }
+            | Self::OtherList { .. } => None,
             Self::UnheardVoter(sid)
             | Self::VoteUncounted(sid)
             | Self::LeaderLacksCommits { leader: sid, .. }
@@ -148,6 +160,11 @@ impl Obstacle {
             Self::OtherAddress { from, version } => format!(
                 "server {from} has a newer configuration, {version:x}, that lists this server at \
                  another address. It is ignored unless a leader sends it"
+            ),
+            Self::OtherList { voter, leader } => format!(
+                "this server elects no leader: server {voter} has another server list, and was \
+                 last heard supporting server {leader}, which is not listed here. A second leader \
+                 would lose acknowledged writes"
             ),
         }
     }
@@ -215,6 +232,11 @@ impl Obstacle {
                  leader, then update its address with reconfig. If server {from} belongs to \
                  another ensemble or an earlier deployment, stop it and correct its zoo.cfg and \
                  its dynamic configuration file"
+            ),
+            Self::OtherList { voter, .. } => format!(
+                "restart server {voter} with the new server list, or this server if its list is \
+                 the old one. Only if server {voter} is permanently lost: stop the servers that \
+                 the new list omits, and restart the waiting members"
             ),
         }
     }

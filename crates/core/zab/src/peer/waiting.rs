@@ -48,6 +48,7 @@ impl Peer {
                 Some(Obstacle::Unreachable(_) | Obstacle::RejectedByLeader(_)),
                 current @ Some(Obstacle::VoteUncounted(_) | Obstacle::OtherAddress { .. }),
             ) => current,
+            (_, current @ Some(Obstacle::OtherList { .. })) => current,
             (earlier, current) => earlier.or(current),
         };
         Some(Waiting { step, obstacle: self.obstacle_of_role(now_ms).or(obstacle) })

@@ -137,6 +137,7 @@ fn kind_of(obstacle: Obstacle) -> Kind {
         Obstacle::Unreachable(_) => Kind::LeaderUnreachable,
         Obstacle::RejectedByLeader(_) => Kind::LinkRefused,
         Obstacle::OtherAddress { .. } => Kind::AddressDiffers,
+        Obstacle::OtherList { .. } => Kind::MemberDiffers,
     }
 }
 
