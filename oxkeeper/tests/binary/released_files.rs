@@ -74,8 +74,9 @@ fn export_is_imported(files: &Path) {
     let again = read_export(&files.join("again.json"));
     assert_eq!(again.len(), original.len());
     for (original, again) in original.iter().zip(&again) {
-        // A later release may export more fields.
-        for (field, value) in original.as_object().unwrap() {
+        // A later release may export more fields. An import only names the quotas, and sets none.
+        let fields = original.as_object().unwrap().iter();
+        for (field, value) in fields.filter(|(field, _)| *field != "quotas") {
             assert_eq!(again.get(field), Some(value), "{field} of {original}");
         }
     }
