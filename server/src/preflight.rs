@@ -7,7 +7,7 @@
 
 mod recovery;
 
-pub use recovery::{check_standalone_data, is_mismatch_known};
+pub use recovery::{KnownMismatch, check_standalone_data, known_mismatch};
 
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;

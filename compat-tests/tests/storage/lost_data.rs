@@ -372,7 +372,7 @@ fn initialize_overrides_a_digest_mismatch() {
     assert_present(&ensemble, &paths);
 }
 
-/// Startup deletes such ephemerals, and normally writes a snapshot afterwards.
+/// A snapshot without such ephemerals would hide the mismatch from the second start.
 #[test]
 fn orphaned_ephemerals_do_not_hide_a_digest_mismatch() {
     let mut ensemble = three_members("orphans", Subject::Oxkeeper);
@@ -391,7 +391,6 @@ fn orphaned_ephemerals_do_not_hide_a_digest_mismatch() {
         let server = &ensemble.members[0].server;
         fs::write(server.log_path(), "").expect("ours");
         ensemble.spawn(0);
-        wait_for_log(&ensemble, 0, &["Deleting orphaned ephemeral znodes"]);
         wait_for_log(&ensemble, 0, &["Digest mismatch after recovery: this server will not"]);
         ensemble.kill(0);
     }

@@ -127,6 +127,7 @@ pub fn log(bytes: &[u8]) {
         autocreate_database: true,
         trust_empty_snapshot: true,
         is_member: false,
+        id_among_voters: None,
     };
     for first in [1u64, 0x1_0000_0001] {
         let name = format!("log.{first:x}");
@@ -179,6 +180,7 @@ pub fn snapshot(bytes: &[u8]) {
                 autocreate_database: true,
                 trust_empty_snapshot: false,
                 is_member: false,
+                id_among_voters: None,
             },
         );
     }

@@ -16,7 +16,7 @@ use crate::server_parts::{
     core_options, schemes, tree_options,
 };
 use crate::trace::trace;
-use crate::wrong_tree::corrected_digest;
+use crate::wrong_tree::{corrected_digest, is_wrong};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::writer::LogEntry;
@@ -257,12 +257,13 @@ impl Member {
         )?;
 
         let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
-        let mut durable = oxkeeper_ledger::load_durable_state(&store, sid, false).map_err(
-            |error| match error {
-                EpochError::Io(_) => ExitReason::Recovery(error.to_string()),
-                EpochError::Invalid(_) => ExitReason::Corrupt(error.to_string()),
-            },
-        )?;
+        let mut durable =
+            oxkeeper_ledger::load_durable_state(&store, sid, false, tree.last_mismatch()).map_err(
+                |error| match error {
+                    EpochError::Io(_) => ExitReason::Recovery(error.to_string()),
+                    EpochError::Invalid(_) => ExitReason::Corrupt(error.to_string()),
+                },
+            )?;
         if !accept_known_mismatch(&mut tree, &store, true) && !recovery.digest_matches {
             durable.mark_diverged();
         }
@@ -671,11 +672,23 @@ impl Member {
                 effects.digest_mismatches
             );
             self.digest_inputs.extend(digest_input(&effects));
+            if effects.has_mismatch_changed && is_wrong(&self.tree) {
+                self.assert_mismatch_is_kept();
+            }
 
             if let Some((zxid, payload)) = applied {
                 self.events.push(Event::Applied(zxid, payload, corrected_digest(&self.tree)));
             }
         }
+    }
+
+    /// Checks that no transaction of this member's own term has ended the mismatch of its wrong tree.
+    fn assert_mismatch_is_kept(&self) {
+        let peer = self.core.peer();
+        let end = self.tree.last_mismatch().and_then(|run| run.range.end);
+        let is_own =
+            |zxid: Zxid| peer.role() == Role::Leading && i64::from(zxid.epoch()) == peer.epoch();
+        assert!(!end.is_some_and(is_own), "leader-keeps-its-mismatch: {:?} at {end:?}", peer.me());
     }
 
     fn assert_placeholder_is_unused(&self) {
@@ -746,8 +759,9 @@ impl Member {
             return false;
         };
         let store = self.lock();
-        if let MismatchUpdate::Set(mismatch) = self.core.mismatch_update(&self.tree)
-            && store.epochs().record_mismatch(mismatch).is_err()
+        if let MismatchUpdate::Set { range, is_from_zookeeper } =
+            self.core.mismatch_update(&self.tree)
+            && store.epochs().record_mismatch(range, is_from_zookeeper).is_err()
         {
             return false;
         }
@@ -814,6 +828,10 @@ impl Effects for Member {
         trace!("   {:?} takes {record:?}", self.core.peer().me());
         self.events.push(Event::KeyChanged(record));
         self.writer.queue.push_back(Work::SessionKey(record));
+    }
+
+    fn save_confirmation(&mut self) {
+        self.writer.queue.push_back(Work::Confirmation);
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {

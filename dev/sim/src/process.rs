@@ -317,6 +317,10 @@ impl Effects for Process {
         unreachable!("a standalone server has no peers: {step:?}")
     }
 
+    fn save_confirmation(&mut self) {
+        unreachable!("a standalone server has no polls")
+    }
+
     fn config_step(&mut self, step: ConfigStep) {
         unreachable!("a standalone server has no ensemble: {step:?}")
     }

@@ -7,7 +7,7 @@ use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_datadir::restore::{self, Point};
 use oxkeeper_proto::Zxid;
-use oxkeeper_server::preflight::{check_standalone_data, is_mismatch_known};
+use oxkeeper_server::preflight::{KnownMismatch, check_standalone_data, known_mismatch};
 use oxkeeper_store::names;
 use oxkeeper_store::store::INITIALIZE;
 use oxkeeper_store::store::integrity::find_rescue_snapshots;
@@ -51,19 +51,25 @@ pub(super) fn check(report: &mut Report, config: &ServerConfig, base: Zxid, is_r
     if let Some(zxid) = restored.mismatch {
         // The next check loads another tree.
         drop(restored);
-        if is_mismatch_known(config) {
-            return report.warn(&format!(
-                "digest mismatch at zxid {zxid}, which this server had while it was running: it \
-                 keeps its vote and its data until a quorum decides. See \
-                 docs/runbooks/corrupt-data.md"
-            ));
-        }
-
-        let text = format!(
-            "digest mismatch at zxid {zxid}: a transaction log may be missing, or the leader had \
-             other data. A start replaces this server's data with the leader's: copy the files \
-             first, and see docs/runbooks/corrupt-data.md"
-        );
+        let text = match known_mismatch(config) {
+            Some(KnownMismatch::AtRunTime) => {
+                return report.warn(&format!(
+                    "digest mismatch at zxid {zxid}, which this server had while it was running: \
+                     it keeps its vote and its data until a quorum decides. See \
+                     docs/runbooks/corrupt-data.md"
+                ));
+            }
+            Some(KnownMismatch::FromZooKeeper) => format!(
+                "digest mismatch at zxid {zxid} in ZooKeeper's log: a transaction log may be \
+                 missing, or the leader had other data. This server keeps its vote and its data \
+                 until a quorum decides. See docs/runbooks/corrupt-data.md"
+            ),
+            None => format!(
+                "digest mismatch at zxid {zxid}: a transaction log may be missing, or the leader \
+                 had other data. A start replaces this server's data with the leader's: copy the \
+                 files first, and see docs/runbooks/corrupt-data.md"
+            ),
+        };
         if data_dirs.log.join(INITIALIZE).exists() {
             report.warn(&text);
         } else {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use oxkeeper_testkit::wait_for;
 
 use crate::ensemble::Ensemble;
@@ -141,14 +142,80 @@ fn a_standalone_server_serves_incomplete_data_only_after_the_override() {
     assert_refused_until_overridden(&mut ensemble, "Transactions are missing");
     ensemble.spawn(2);
     ensemble.create(2, "/served");
-    ensemble.expect(2, "hlth", "\"digest-mismatch\"");
+    assert!(!ensemble.expect(2, "hlth", "{").contains("digest-mismatch"));
     let (code, report) = run(&ensemble, "preflight ./zoo.cfg");
     assert!(code == Some(0) && report.contains("digests were not checked"), "{report}");
+}
 
-    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
-        for _ in 0..2 {
+/// Adds one to each digest in a log, from the transaction that mentions `text` on.
+fn falsify_digests(log: &Path, text: &str) {
+    let bytes = fs::read(log).unwrap();
+    let mut changed = FILE_HEADER.to_vec();
+    let mut is_wrong = false;
+    for record in decode_log(&bytes).0 {
+        let mut payload = record.payload.to_vec();
+        is_wrong |= String::from_utf8_lossy(&payload).contains(text);
+        let digest = payload.last_chunk_mut().unwrap();
+        *digest = (u64::from_be_bytes(*digest) + u64::from(is_wrong)).to_be_bytes();
+        write_record(&mut changed, &payload);
+    }
+    fs::write(log, changed).unwrap();
+}
+
+#[test]
+fn a_standalone_server_reports_a_persistent_mismatch_until_it_is_accepted() {
+    let mut ensemble = Ensemble::new();
+    ensemble.configure(2, 0, &format!("clientPort={}", ensemble.address(2).port()));
+    ensemble.spawn(2);
+    for path in ["/first", "/second", "/third"] {
+        ensemble.create(2, path);
+    }
+    ensemble.kill(2);
+    falsify_digests(&ensemble.home(2).join("version-2/log.1"), "/first");
+
+    for path in ["/hides", "/again"] {
+        ensemble.spawn(2);
+        ensemble.create(2, path);
+        ensemble.expect(2, "hlth", "\"digest-mismatch\"");
+        if cfg!(all(target_os = "linux", not(feature = "portable"))) {
             assert_eq!(run(&ensemble, &format!("reload --pid {}", ensemble.pid(2))).0, Some(0));
             ensemble.expect(2, "hlth", "\"digest-mismatch\"");
         }
+        ensemble.terminate(2);
+    }
+
+    fs::write(ensemble.home(2).join("initialize"), "").unwrap();
+    for path in ["/accepted", "/still-accepted"] {
+        ensemble.spawn(2);
+        ensemble.create(2, path);
+        assert!(!ensemble.expect(2, "hlth", "{").contains("digest-mismatch"));
+        ensemble.terminate(2);
+    }
+}
+
+#[test]
+fn a_standalone_server_refuses_files_that_were_copied_over_another_history() {
+    // The target's history ends before or after that of the source.
+    for writes in [1, 12] {
+        let mut ensemble = Ensemble::new();
+        for (id, runs) in [(1, &[6][..]), (2, &[1, writes])] {
+            ensemble.configure(id, 0, &format!("clientPort={}", ensemble.address(id).port()));
+            for (run, count) in runs.iter().enumerate() {
+                ensemble.spawn(id);
+                for index in 0..*count {
+                    ensemble.create(id, &format!("/{run}-{index}"));
+                }
+                // A clean stop records the last transaction.
+                ensemble.terminate(id);
+            }
+        }
+        for file in fs::read_dir(ensemble.home(1).join("version-2")).unwrap() {
+            copy_to_standalone(&ensemble, &file.unwrap().path());
+        }
+
+        let (code, report) = run(&ensemble, "preflight ./zoo.cfg");
+        assert!(code == Some(1) && report.contains("two different histories"), "{report}");
+        assert_eq!(report.matches("version-2/log.").count(), 2, "{report}");
+        assert_eq!(run(&ensemble, "./zoo.cfg").0, Some(1));
     }
 }

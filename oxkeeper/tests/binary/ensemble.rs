@@ -10,7 +10,7 @@ use std::process::Command;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::launcher::{self, MemberPorts, Process};
-use oxkeeper_testkit::{TIMEOUT, wait_for};
+use oxkeeper_testkit::{TIMEOUT, Wait, wait_for};
 
 pub(crate) struct Ensemble {
     pub directory: tempfile::TempDir,
@@ -76,6 +76,13 @@ impl Ensemble {
 
     pub(crate) fn kill(&mut self, id: usize) {
         self.running.remove(&id);
+    }
+
+    /// Stops a server with SIGTERM, and waits until it has exited.
+    pub(crate) fn terminate(&mut self, id: usize) {
+        let mut process = self.running.remove(&id).expect("it runs");
+        process.signal(launcher::Signal::TERM).unwrap();
+        process.wait_for_exit(Wait::DEFAULT).unwrap();
     }
 
     pub(crate) fn kill_all(&mut self) {

@@ -7,13 +7,12 @@ use std::process::Command;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_ledger::{replay, set_snapshot_zxid, write_tree_snapshot};
-use oxkeeper_proto::OpCode;
-use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
+use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk};
 use oxkeeper_testkit::wait_for;
-use oxkeeper_tree::{NoopSink, TreeOptions};
+use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 
 use crate::ensemble::Ensemble;
 
@@ -23,9 +22,19 @@ const WRONG: &[u8] = b"900";
 
 /// Returns three stopped members at the same zxid, of which one has a wrong value.
 fn stopped_ensemble(wrong: usize) -> Ensemble {
+    let ensemble = stopped_after_create(CreateMode::PERSISTENT);
+    falsify(&Directories::single(ensemble.home(wrong)), |tree| {
+        let change = SetDataTxn { path: Some(PATH.into()), data: Some(WRONG), version: 0 };
+        apply(tree, Txn::SetData(change));
+    });
+    ensemble
+}
+
+/// Returns three stopped members whose last transaction has created [`PATH`].
+fn stopped_after_create(mode: CreateMode) -> Ensemble {
     let mut ensemble = Ensemble::new();
     for id in 1..=3 {
-        ensemble.configure(id, 3, "");
+        ensemble.configure(id, 3, "minSessionTimeout=120000\nmaxSessionTimeout=120000");
         ensemble.spawn(id);
     }
     for id in 1..=3 {
@@ -34,18 +43,23 @@ fn stopped_ensemble(wrong: usize) -> Ensemble {
 
     // The session stays open, so that the create is the last transaction.
     let client = ensemble.connect(1);
-    client.create(PATH, Some(RIGHT), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    client.create(PATH, Some(RIGHT), &Acl::open(), mode, -1).unwrap();
     for id in 1..=3 {
         ensemble.wait_until_logged(id, PATH);
     }
     ensemble.kill_all();
-
-    falsify(&Directories::single(ensemble.home(wrong)));
     ensemble
 }
 
+/// Applies a transaction of a session that no server has opened.
+fn apply(tree: &mut Tree, txn: Txn<'_>) {
+    let zxid = tree.last_zxid().0;
+    let header = TxnHeader { client_id: 7, zxid, kind: txn.op().0, ..TxnHeader::default() };
+    tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
+}
+
 /// Replaces a member's history by the snapshot of a wrong tree, as if a leader had sent it.
-fn falsify(directories: &Directories) {
+fn falsify(directories: &Directories, change: impl FnOnce(&mut Tree)) {
     let options = OpenOptions { is_member: true, ..OpenOptions::default() };
     let mut opened =
         oxkeeper_ledger::open(&RealDisk::shared(), directories, &options, TreeOptions::default())
@@ -56,10 +70,7 @@ fn falsify(directories: &Directories) {
     assert!(replay(&mut tree, &opened.log, |_, _| {}, |_| {}).unwrap());
 
     let zxid = opened.last_zxid;
-    let kind = OpCode::SET_DATA.0;
-    let header = TxnHeader { client_id: 0, cxid: 0, zxid: zxid.0, time: 0, kind };
-    let change = SetDataTxn { path: Some(PATH.into()), data: Some(WRONG), version: 0 };
-    tree.apply(&LoggedTxn { header, txn: Txn::SetData(change), digest: None }, &mut NoopSink);
+    change(&mut tree);
 
     let writer = opened.store.staged_snapshot_writer(zxid).unwrap();
     write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).unwrap();
@@ -74,6 +85,24 @@ fn value(ensemble: &Ensemble, id: usize) -> Vec<u8> {
 fn has_replaced_data(ensemble: &Ensemble, id: usize) -> bool {
     let mut files = fs::read_dir(ensemble.home(id).join("version-2")).unwrap().flatten();
     files.any(|file| file.file_name().to_string_lossy().contains(".mismatch-"))
+}
+
+fn preflight(ensemble: &Ensemble, id: usize) -> String {
+    let mut preflight = Command::new(crate::binary());
+    preflight.args(["preflight", "zoo.cfg"]).current_dir(ensemble.home(id));
+    String::from_utf8(preflight.output().unwrap().stdout).unwrap()
+}
+
+/// Returns stopped members, of which the intact server 2 has logged digests of the wrong server 3.
+fn stopped_after_wrong_leader() -> Ensemble {
+    let mut ensemble = stopped_ensemble(3);
+    ensemble.spawn(2);
+    ensemble.spawn(3);
+    for path in ["/a", "/b", "/c"] {
+        ensemble.create(2, path);
+    }
+    ensemble.kill_all();
+    ensemble
 }
 
 /// Runs servers 2 and 3 alone, twice, and then with server 1. Server 3 leads first.
@@ -91,9 +120,7 @@ fn assert_only_a_quorum_repairs(wrong: usize) {
         }
     }
 
-    let mut preflight = Command::new(crate::binary());
-    preflight.args(["preflight", "zoo.cfg"]).current_dir(ensemble.home(2));
-    let report = String::from_utf8(preflight.output().unwrap().stdout).unwrap();
+    let report = preflight(&ensemble, 2);
     let is_problem = |line: &str| line.starts_with("PROBLEM") && line.contains("digest mismatch");
     assert!(report.lines().any(is_problem), "{report}");
 
@@ -113,4 +140,79 @@ fn a_wrong_leader_is_repaired_once_a_quorum_can_decide() {
 #[test]
 fn a_wrong_follower_is_repaired_once_a_quorum_can_decide() {
     assert_only_a_quorum_repairs(2);
+}
+
+#[test]
+fn a_mismatch_in_a_log_of_zookeeper_costs_neither_vote_nor_tree() {
+    let mut ensemble = stopped_after_wrong_leader();
+    let files = ensemble.home(2).join("version-2");
+
+    fs::remove_file(files.join("oxkeeper.epochs")).unwrap();
+    let report = preflight(&ensemble, 2);
+    assert!(report.contains("A start replaces this server's data"), "{report}");
+
+    for file in fs::read_dir(&files).unwrap().flatten() {
+        if file.file_name().to_string_lossy().starts_with("oxkeeper.") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    let report = preflight(&ensemble, 2);
+    let is_problem = |line: &str| line.starts_with("PROBLEM") && line.contains("keeps its vote");
+    assert!(report.lines().any(is_problem), "{report}");
+
+    // Only the first start can see that ZooKeeper wrote last.
+    for _ in 0..2 {
+        ensemble.spawn(2);
+        ensemble.expect(2, "hlth", "digest mismatch at zxid");
+        ensemble.kill(2);
+    }
+    ensemble.spawn(2);
+    ensemble.spawn(3);
+    assert_eq!(value(&ensemble, 2), RIGHT);
+    assert!(!has_replaced_data(&ensemble, 2));
+}
+
+#[test]
+fn a_copy_of_the_wrong_leader_outvotes_no_intact_member_also_after_a_restart() {
+    let mut ensemble = stopped_after_wrong_leader();
+    fs::remove_dir_all(ensemble.home(1).join("version-2")).unwrap();
+    ensemble.spawn(2);
+    ensemble.spawn(3);
+    if ensemble.expect(3, "srvr", "Mode: ").starts_with("follower") {
+        // Server 2 has logged more. Once both are level, the higher id wins.
+        ensemble.kill(2);
+        ensemble.spawn(2);
+    }
+    ensemble.expect(3, "srvr", "Mode: leader");
+
+    for path in ["/first", "/second"] {
+        ensemble.spawn(1);
+        assert_eq!(value(&ensemble, 1), WRONG);
+        ensemble.create(1, path);
+        assert_eq!(value(&ensemble, 2), RIGHT);
+        ensemble.kill(1);
+    }
+    assert!(!has_replaced_data(&ensemble, 2));
+}
+
+#[test]
+fn a_leaders_orphan_does_not_cost_a_live_session_its_znode() {
+    let mut ensemble = stopped_after_create(CreateMode::EPHEMERAL);
+    falsify(&Directories::single(ensemble.home(3)), |tree| {
+        let path = Some(PATH.into());
+        apply(tree, Txn::Delete(DeleteTxn { path: path.clone() }));
+        apply(tree, Txn::Create(CreateTxn { path, ephemeral: true, ..CreateTxn::default() }));
+    });
+
+    ensemble.spawn(2);
+    ensemble.spawn(3);
+    ensemble.expect(3, "srvr", "Mode: leader");
+    assert!(ensemble.connect(3).get(PATH, false).is_err());
+    assert_eq!(value(&ensemble, 2), RIGHT);
+
+    ensemble.spawn(1);
+    wait_for("the repair", || has_replaced_data(&ensemble, 3).then_some(()));
+    for id in 1..=3 {
+        assert_eq!(value(&ensemble, id), RIGHT, "server {id}");
+    }
 }

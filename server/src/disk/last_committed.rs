@@ -59,8 +59,8 @@ pub(crate) fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option
     drop(store);
 
     let write = || -> io::Result<Option<Milestone>> {
-        if let MismatchUpdate::Set(mismatch) = mismatch_update {
-            epochs.record_mismatch(mismatch)?;
+        if let MismatchUpdate::Set { range, is_from_zookeeper } = mismatch_update {
+            epochs.record_mismatch(range, is_from_zookeeper)?;
         }
         let Some((committed, epoch_starts)) = &milestones_to_persist else { return Ok(last) };
         let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);

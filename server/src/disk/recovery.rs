@@ -11,7 +11,9 @@ use crate::system::clock::BusyInstant;
 use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::writer::{ReplayStats, estimate_snapshot_bytes};
-use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget, accept_known_mismatch};
+use oxkeeper_ledger::{
+    MismatchLog, ReplayOutcome, ReplayTarget, StandaloneMismatch, accept_known_mismatch,
+};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::wire::request::Now;
@@ -48,6 +50,8 @@ pub(crate) struct Recovered {
     pub loaded: LoadedSnapshot,
     /// The transactions that were replayed on top of that snapshot.
     pub replayed: ReplayStats,
+    /// The digest mismatch that a standalone server has to report.
+    pub mismatch: Option<StandaloneMismatch>,
     /// After a reload, the transactions that the previous binary had logged but not yet applied.
     /// `None` after a normal start, and if the recovered tree differs from that of the previous
     /// binary.
@@ -142,7 +146,8 @@ pub(crate) fn recover_after_reload(
         prepare_tree(config, &ensemble.config, tree, now);
     }
 
-    let orphaned = tree.orphaned_owners();
+    // In an ensemble, the leader deletes them with a transaction (`orphans-are-logged`).
+    let orphaned = if config.ensemble.is_none() { tree.orphaned_owners() } else { Vec::new() };
     for owner in &orphaned {
         info!("Deleting orphaned ephemeral znodes: session {owner} no longer exists");
         tree.kill_session(*owner, last_zxid, &mut NoopSink);
@@ -163,22 +168,11 @@ pub(crate) fn recover_after_reload(
     }
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
 
-    // A member whose data may be wrong has no vote until the leader has replaced its tree by SNAP.
-    // That is so after a corrupt snapshot whose state the logs do not cover, and after a digest
-    // mismatch, unless the operator has accepted the mismatch with the `initialize` file.
-    let findings = recovered.store.startup_findings();
-    let is_diverged_member =
-        config.ensemble.is_some() && recovered.replayed.has_diverged && !findings.is_initialized;
-    let needs_leader_snapshot = findings.corrupt_snapshot.is_some() || is_diverged_member;
-
-    // No transaction records the deletion of the orphans, so only a snapshot makes it durable
-    // (`snapshot-after-unlogged-delete`). A tree that the leader must replace is not saved: the
-    // next start would load that snapshot, and no longer notice that the data is wrong.
-    let must_save_deletions = !orphaned.is_empty() && !needs_leader_snapshot;
-
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so a database that has
-    // none gets one before its next transaction (`snapshot-before-log`).
-    if needs_first_snapshot || must_save_deletions {
+    // none gets one before its next transaction (`snapshot-before-log`). No transaction records the
+    // deletion of the orphans, so only a snapshot makes it durable
+    // (`snapshot-after-unlogged-delete`).
+    if needs_first_snapshot || !orphaned.is_empty() {
         write_startup_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::with_context("cannot write the initial snapshot"))?;
     }
@@ -243,21 +237,36 @@ fn load(
 
     // This precedes the startup snapshot, which would hide a loss from the next start. A reload is
     // not refused, because it continues with the tree that the clients already use.
+    let refusal = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
     if config.ensemble.is_none() && applied.is_none() {
-        let refusal = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
         let losses =
             oxkeeper_ledger::check_standalone(&opened.store, &tree, snapshot_digest, &digests);
         for loss in losses.map_err(refusal)? {
             loss.accept(&opened.store).map_err(refusal)?;
         }
     }
+    let mismatch = match config.ensemble {
+        Some(_) => None,
+        None => {
+            oxkeeper_ledger::remember_mismatch(&opened.store, &tree, &digests).map_err(refusal)?
+        }
+    };
 
     // As in ZooKeeper, a server that starts with an empty database does not record these metrics.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
     }
-    Ok(Recovered { store: opened.store, tree, snapshot_zxid, loaded, replayed, tail, disk })
+    Ok(Recovered {
+        store: opened.store,
+        tree,
+        snapshot_zxid,
+        loaded,
+        replayed,
+        mismatch,
+        tail,
+        disk,
+    })
 }
 
 /// Writes a snapshot of the recovered tree on this thread. The replayed transactions then no longer

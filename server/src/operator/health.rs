@@ -83,7 +83,8 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         file_corruption: observations.file_corruption(),
         directory_problem: observations.directory_problem(),
         disk_errors: observations.disk_writes.errors(),
-        digest_mismatch: observations.replacements.mismatch(),
+        digest_mismatch: observations.replacements.mismatch().map(|it| it.zxid),
+        is_mismatch_recorded: observations.replacements.mismatch().is_some_and(|it| it.is_recorded),
         replaced_data: observations.replacements.last(),
         connection_limits: observations
             .refused_connections

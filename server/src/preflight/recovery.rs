@@ -36,25 +36,38 @@ pub fn check_standalone_data(config: &ServerConfig) -> Vec<Finding> {
     }
 }
 
-/// Returns whether a member would keep its vote and its data despite a digest mismatch, because it
-/// already had that mismatch at run time. Loads the whole tree.
+/// Why a member keeps its vote and its data despite a digest mismatch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KnownMismatch {
+    /// Oxkeeper had it at run time.
+    AtRunTime,
+    /// It is in a log that ZooKeeper wrote last.
+    FromZooKeeper,
+}
+
+/// Returns why a member's digest mismatch would cost it nothing; `None` if a start would replace its
+/// data. Loads the whole tree.
 #[must_use]
-pub fn is_mismatch_known(config: &ServerConfig) -> bool {
+pub fn known_mismatch(config: &ServerConfig) -> Option<KnownMismatch> {
     let disk: DiskRef = Arc::new(DryRunDisk);
     let options = config.open_options();
     let opened =
         oxkeeper_ledger::open(&disk, &config.directories(), &options, config.tree_options());
-    let Ok(opened) = opened else { return false };
+    let (store, mut tree, _) = replay(config, opened.ok()?).ok()?;
 
-    replay(config, opened).is_ok_and(|(store, mut tree, _)| {
-        // A record of a mismatch does not excuse a loss that other files show.
-        let is_whole = |me| {
-            oxkeeper_ledger::load_durable_state(&store, me, config.storage.new_member_votes)
-                .is_ok_and(|durable| durable.standing != Standing::Gap && !durable.has_diverged)
-        };
-        oxkeeper_ledger::accept_known_mismatch(&mut tree, &store, config.storage.force_sync)
-            && config.ensemble.as_ref().is_some_and(|ensemble| is_whole(ensemble.my_id))
-    })
+    if !oxkeeper_ledger::accept_known_mismatch(&mut tree, &store, config.storage.force_sync) {
+        return None;
+    }
+    if store.startup_findings().is_written_by_zookeeper {
+        return Some(KnownMismatch::FromZooKeeper);
+    }
+
+    // A record of a mismatch does not excuse a loss that other files show.
+    let me = config.ensemble.as_ref()?.my_id;
+    let durable =
+        oxkeeper_ledger::load_durable_state(&store, me, config.storage.new_member_votes, None);
+    let is_whole = durable.is_ok_and(|it| it.standing != Standing::Gap && !it.has_diverged);
+    is_whole.then_some(KnownMismatch::AtRunTime)
 }
 
 fn replay(
@@ -87,6 +100,12 @@ fn check_opened(config: &ServerConfig, opened: Opened<Tree>) -> Result<Vec<Findi
         findings.push(Finding::Warning(format!(
             "{} The server will start anyway, because the file `initialize` exists.",
             loss.reason()
+        )));
+    }
+    if let Some(zxid) = store.epochs().standalone_evidence().reported_mismatch {
+        findings.push(Finding::Warning(format!(
+            "digest mismatch at zxid {zxid}, which an earlier start has found: data may be missing \
+             or wrong. See docs/runbooks/corrupt-data.md"
         )));
     }
     if findings.is_empty() && config.nodes.digest_enabled {

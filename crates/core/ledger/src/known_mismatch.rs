@@ -1,5 +1,5 @@
-//! Recognises at startup a digest mismatch that a member had while it was running
-//! (`mismatch-survives-restart`).
+//! Recognises at startup a digest mismatch that a member had while it was running, as Oxkeeper or
+//! as ZooKeeper (`mismatch-survives-restart`).
 //!
 //! Otherwise a mismatch at startup shows that files were lost or replaced, and costs the vote. But
 //! the followers of a wrong leader have mismatches, too, and their data is the right one.
@@ -24,6 +24,10 @@ pub(crate) fn resume_recorded_mismatch(tree: &mut Tree, store: &Store, snapshot:
 /// `forceSync`, without which the last committed zxid is not recorded.
 pub fn accept_known_mismatch(tree: &mut Tree, store: &Store, force_sync: bool) -> bool {
     let Some(run) = tree.open_mismatch() else { return false };
+    if store.startup_findings().is_written_by_zookeeper {
+        return !run.is_excusable;
+    }
+
     let recorded = recorded_mismatch(store)
         .filter(|range| range.contains(run.range.first) && range.contains(run.last));
     // The run may have begun before the loaded snapshot. The record must cover all of it, in case a
@@ -41,7 +45,15 @@ fn recorded_mismatch(store: &Store) -> Option<MismatchRange> {
     store.epochs().recorded_mismatch(store.log_summary(), |zxid| store.mark_at(zxid))
 }
 
+/// Returns the first zxid of a run of mismatches that may include a snapshot without being recorded.
+pub(crate) fn unrecorded_at(store: &Store, snapshot: Zxid) -> Option<Zxid> {
+    if store.startup_findings().is_written_by_zookeeper {
+        return Some(snapshot);
+    }
+    unrecorded_from(store).filter(|from| *from <= snapshot)
+}
+
 /// Returns the first zxid at which a crash may have left a mismatch unrecorded.
-pub(crate) fn unrecorded_from(store: &Store) -> Option<Zxid> {
+fn unrecorded_from(store: &Store) -> Option<Zxid> {
     store.epochs().unrecorded_from(store.log_summary(), |zxid| store.mark_at(zxid))
 }

@@ -63,6 +63,8 @@ pub enum StepOutcome {
         set_aside: Vec<String>,
         /// The digest mismatch that the old history had; see [`Ledger::note_mismatch`].
         mismatch: Option<Zxid>,
+        /// Whether the tree is now an unconfirmed copy of the leader's (`copy-is-no-witness`).
+        is_copy: bool,
     },
     /// The truncation was refused, and nothing has changed. The caller must pass `TruncateRefused`
     /// to the core. The ledger ignores further steps and appends until the core answers with
@@ -92,6 +94,8 @@ pub struct Ledger {
     ignores_until: Option<DiskStep>,
     /// The zxid of a leader's snapshot that is staged: on disk, but not yet part of our history.
     staged: Option<Zxid>,
+    /// Whether that snapshot has content which this member cannot verify.
+    is_staged_copy: bool,
     /// The digest mismatch of the history that the staged one is to replace.
     mismatch: Option<Zxid>,
 }
@@ -109,6 +113,7 @@ impl Ledger {
             options,
             ignores_until: None,
             staged: None,
+            is_staged_copy: false,
             mismatch: None,
         })
     }
@@ -373,7 +378,25 @@ impl Ledger {
         let log = self.store().staged_log(self.options.log.clone(), zxid);
         self.log = Some(log);
         self.staged = Some(zxid);
+        self.is_staged_copy = !self.is_before_first_transaction(&tree);
         Ok(StepOutcome::Replaced(Box::new(tree)))
+    }
+
+    /// Returns whether a snapshot is of a history without any transaction. Its zxid need not be 0,
+    /// because ZooKeeper names the snapshot of an idle leader after its epoch.
+    fn is_before_first_transaction(&self, tree: &Tree) -> bool {
+        let new = Tree::new(self.options.tree);
+        tree.last_zxid().counter() == 0
+            && tree.node_count() == new.node_count()
+            && tree.digest() == new.digest()
+    }
+
+    /// Records that a poll has confirmed the tree. After a failure, the next start needs another.
+    pub fn confirm_copy(&self) {
+        let epochs = self.store().epochs();
+        if let Err(error) = epochs.clear_copy() {
+            warn!("Cannot record in oxkeeper.epochs that the data is confirmed: {error}");
+        }
     }
 
     /// Continues the old history after the leader's snapshot at `zxid` has proved unusable.
@@ -433,9 +456,10 @@ impl Ledger {
         let epochs = self.store().epochs();
         let announced = epochs.announced().map_err(LedgerError::new)?.unwrap_or(0);
         let epoch = i64::from(last.epoch()).max(announced);
-        epochs
-            .announce_current(epoch)
-            .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
+        let is_copy = self.is_staged_copy;
+        let written =
+            if is_copy { epochs.announce_copy(epoch) } else { epochs.announce_current(epoch) };
+        written.map_err(|e| LedgerError::new(format!("cannot write the epoch files: {e}")))?;
 
         let mismatch = self.mismatch.take();
         let mut store = self.store();
@@ -450,8 +474,12 @@ impl Ledger {
             "Replaced the local data with the leader's snapshot and transactions, up to zxid \
              {last}"
         );
+        if !is_copy {
+            self.confirm_copy();
+        }
+
         self.reopen_log()?;
-        Ok(Some(StepOutcome::Adopted { through: last, set_aside, mismatch }))
+        Ok(Some(StepOutcome::Adopted { through: last, set_aside, mismatch, is_copy }))
     }
 
     /// Drops the staged history after a catch-up that did not finish. The running tree came from
@@ -707,8 +735,8 @@ mod tests {
             ));
         }
         drop(ledger);
-        let epochs =
-            crate::load_durable_state(&open(&disk).store, Sid(1), false).expect("valid files");
+        let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false, None)
+            .expect("valid files");
         assert_eq!((epochs.accepted, epochs.current), (3, 2));
     }
 
@@ -751,7 +779,7 @@ mod tests {
         disk.open("/data/initialize".as_ref(), oxkeeper_store::disk::OpenMode::Create).unwrap();
         for end in [DiskStep::AbandonSnapshot, DiskStep::CommitEpoch(2)] {
             let store = start(true).unwrap().store;
-            let durable = crate::load_durable_state(&store, Sid(1), false).unwrap();
+            let durable = crate::load_durable_state(&store, Sid(1), false, None).unwrap();
             assert!(durable.standing == Standing::Gap && durable.has_diverged);
 
             let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options.clone()).unwrap();
@@ -762,7 +790,7 @@ mod tests {
         }
 
         let durable =
-            crate::load_durable_state(&start(true).unwrap().store, Sid(1), false).unwrap();
+            crate::load_durable_state(&start(true).unwrap().store, Sid(1), false, None).unwrap();
         assert!(durable.standing == Standing::Whole && !durable.has_diverged);
     }
 
@@ -810,7 +838,7 @@ mod tests {
             let writer =
                 opened.store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
             write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).expect("writes");
-            assert!(crate::load_durable_state(&opened.store, Sid(1), false).is_ok());
+            assert!(crate::load_durable_state(&opened.store, Sid(1), false, None).is_ok());
             let options =
                 LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
             let mut ledger =
@@ -834,7 +862,7 @@ mod tests {
             drop(ledger);
             sim.power_cut(seed);
             let last = open(&disk).last_zxid;
-            let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false);
+            let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false, None);
             let epochs = epochs.unwrap_or_else(|corrupt| {
                 panic!("stopped before operation {nth}, seed {seed}: {corrupt}")
             });

@@ -43,6 +43,6 @@ pub use replay::{
 };
 pub use replayed_digests::ReplayedDigests;
 pub use running_tree::trim_interval_bytes;
-pub use standalone::{ProvenLoss, check_standalone};
+pub use standalone::{ProvenLoss, StandaloneMismatch, check_standalone, remember_mismatch};
 pub use standing::load_durable_state;
 pub use stream::{SharedTree, SnapshotStream, WaitForCapacity};

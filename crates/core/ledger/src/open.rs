@@ -3,7 +3,7 @@
 //! A snapshot is *suspect* if its digest does not match the log, and *foreign* if it turns out to
 //! belong to another history. Foreign snapshots are skipped.
 
-use crate::known_mismatch::{resume_recorded_mismatch, unrecorded_from};
+use crate::known_mismatch::{resume_recorded_mismatch, unrecorded_at};
 use crate::replay::set_snapshot_zxid;
 use log::warn;
 use oxkeeper_proto::Zxid;
@@ -63,8 +63,7 @@ pub fn open_after_reload(
         let name = suspect.name.clone();
         let zxid = suspect.zxid;
         let has_non_ascii_path = suspect.state.has_non_ascii_path();
-        let unrecorded =
-            unrecorded_from(&opened.store).filter(|from| options.is_member && *from <= zxid);
+        let unrecorded = unrecorded_at(&opened.store, zxid).filter(|_| options.is_member);
 
         // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
         // directory again. That is slow, but rare.
@@ -76,8 +75,8 @@ pub fn open_after_reload(
 
         // The leader computed the digest in the log, and this member the digest in the snapshot.
         // With a non-ASCII path, different charsets are enough to make them differ. So is a
-        // mismatch at run time that a crash has left unrecorded. The snapshot is then skipped only
-        // if an older snapshot and the log reproduce the leader's digest.
+        // mismatch at run time that ZooKeeper or a crash has left unrecorded. The snapshot is then
+        // skipped only if an older snapshot and the log reproduce the leader's digest.
         if has_non_ascii_path || unrecorded.is_some() {
             if let Some(skipped) = prove_foreign(open, foreign, zxid)? {
                 return open(&skipped);
@@ -148,7 +147,7 @@ fn matches_log_at(opened: Opened<Tree>, zxid: Zxid) -> Result<bool, OpenError> {
 }
 
 /// Returns whether a suspect snapshot belongs to another history. A snapshot can also be suspect
-/// because startup has removed ephemeral znodes without a transaction. To tell these cases apart,
+/// because a start has removed ephemeral znodes without a transaction. To tell these cases apart,
 /// the log is applied up to the next transaction with a digest. The snapshot is foreign if that
 /// digest does not match either, or if there is none.
 fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {

@@ -6,9 +6,11 @@
 //! data or has accepted the loss with the file `initialize`.
 
 use crate::replayed_digests::ReplayedDigests;
+use log::warn;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::format::epoch_record::AcceptedMismatch;
 use oxkeeper_store::snapshot::SnapshotDigest;
+use oxkeeper_store::store::MixedLogs;
 use oxkeeper_store::store::integrity::RescueSnapshot;
 use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::{DigestMismatch, Tree};
@@ -54,6 +56,7 @@ pub fn check_standalone(
     let newer = store.rescue_snapshots().into_iter().filter(|snapshot| snapshot.zxid > last);
     let mut losses: Vec<_> = newer.map(|snapshot| ProvenLoss::Rescued { snapshot, last }).collect();
     if losses.is_empty() {
+        check_one_history(store)?;
         store.epochs().check_standalone(findings, store.log_summary())?;
     }
     losses.extend(lasting_mismatch(store, tree, snapshot_digest, digests));
@@ -64,6 +67,100 @@ pub fn check_standalone(
         }
         _ => Ok(losses),
     }
+}
+
+/// Refuses files of two servers. The hash of the last committed transaction is no proof by itself,
+/// because ZooKeeper may have continued a restored history since it was recorded.
+fn check_one_history(store: &Store) -> Result<(), Corrupt> {
+    let Some(committed) = store.epochs().standalone_evidence().last_committed else {
+        return Ok(());
+    };
+    let last = store.log_summary().last;
+    let mark = if committed.zxid == last.zxid { last.mark } else { store.mark_at(committed.zxid) };
+    let is_different = mark.differs(committed.mark);
+
+    // Data that ends early is refused anyway, but mixed files need another remedy.
+    if (is_different || committed.zxid > last.zxid)
+        && !store.startup_findings().is_initialized
+        && let Some(MixedLogs { zxid, paths: [first, second] }) = store.find_mixed_logs()
+    {
+        return Err(Corrupt {
+            reason: format!(
+                "The data directory has files of two different histories: {} and {} hold different \
+                 transactions at zxid {zxid}.",
+                first.display(),
+                second.display()
+            ),
+            remedy: "If you have unpacked or copied a backup over existing files: move the \
+                     version-2 directories aside, keep them, and unpack it again."
+                .to_owned(),
+        });
+    }
+
+    if is_different {
+        warn!(
+            "The transaction at zxid {} differs from the one in oxkeeper.epochs: the transaction \
+             logs were replaced since this server last ran",
+            committed.zxid
+        );
+    }
+    Ok(())
+}
+
+/// A digest mismatch that has not stopped the start of a standalone server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StandaloneMismatch {
+    /// A transaction whose digest differs.
+    pub zxid: Zxid,
+    /// Whether it is in `oxkeeper.epochs`, and so reported until an operator accepts it. Otherwise
+    /// no start after the next transaction notices it.
+    pub is_recorded: bool,
+}
+
+/// Returns the mismatch that a standalone server has to report, and records a persistent one. The
+/// file `initialize` accepts it instead. Call this before that file is removed.
+///
+/// # Errors
+/// The operator's decision cannot be recorded.
+pub fn remember_mismatch(
+    store: &Store,
+    tree: &Tree,
+    digests: &ReplayedDigests,
+) -> Result<Option<StandaloneMismatch>, Corrupt> {
+    let epochs = store.epochs();
+    let record = epochs.standalone_evidence();
+    let unaccepted =
+        digests.mismatches.filter(|(_, last)| record.accepted_mismatch != Some(to_accepted(*last)));
+
+    if store.startup_findings().is_initialized {
+        if unaccepted.is_some() || record.reported_mismatch.is_some() {
+            warn!("Accepting the digest mismatch, because the file `initialize` exists");
+            epochs.accept_mismatch(unaccepted.map(|(_, last)| to_accepted(last)))?;
+        }
+        return Ok(None);
+    }
+    if let Some(zxid) = record.reported_mismatch {
+        return Ok(Some(StandaloneMismatch { zxid, is_recorded: true }));
+    }
+
+    let Some((first, last)) = unaccepted else { return Ok(None) };
+    let is_persistent = tree.open_mismatch().is_some_and(|run| run.is_persistent);
+    if is_persistent && !may_be_charset(tree, last) {
+        match epochs.report_mismatch(first.zxid) {
+            Ok(()) => return Ok(Some(StandaloneMismatch { zxid: first.zxid, is_recorded: true })),
+            // A server must start on a full disk, to serve reads.
+            Err(error) => warn!("Cannot record the digest mismatch: {}", error.reason),
+        }
+    }
+    Ok(Some(StandaloneMismatch { zxid: last.zxid, is_recorded: false }))
+}
+
+/// Returns whether a JVM's charset may explain the mismatches up to `last`. The tree assumes one
+/// charset per epoch, but a standalone ZooKeeper continues the epoch of the server before it. Zxids
+/// can hide a gap only where an epoch begins.
+fn may_be_charset(tree: &Tree, last: DigestMismatch) -> bool {
+    let follows_new_epoch = tree.unverified_epoch_start().is_some_and(|start| start <= last.zxid);
+    tree.has_non_ascii_path() && !follows_new_epoch
 }
 
 /// Returns the mismatches at the end of the log, unless intact files can cause them.
@@ -85,19 +182,16 @@ fn lasting_mismatch(
         .last_match
         .is_some_and(|zxid| Some(zxid) >= fuzzy_until && zxid.epoch() == last.zxid.epoch());
 
-    // The tree assumes one charset per epoch, but a standalone ZooKeeper continues the epoch of the
-    // server before it. Zxids can hide a gap only where an epoch begins.
-    let follows_new_epoch = tree.unverified_epoch_start().is_some_and(|start| start <= last.zxid);
-    let may_be_charset = tree.has_non_ascii_path() && !follows_new_epoch;
-
     // A replay cannot repair every fuzzy snapshot: a `pzxid` may stay outdated. The tree then
     // differs already from the snapshot's own digest, although no transaction is missing.
     let base = store.log_summary().snapshot_zxid;
     let is_fuzzy_snapshot = base.epoch() == last.zxid.epoch() && fuzzy_until == Some(first.zxid);
 
-    let is_accepted = store.epochs().accepted_mismatch() == Some(to_accepted(last));
-    let is_proven =
-        !(is_single || follows_match || may_be_charset || is_fuzzy_snapshot || is_accepted);
+    let is_accepted =
+        store.epochs().standalone_evidence().accepted_mismatch == Some(to_accepted(last));
+    let has_other_cause =
+        is_single || follows_match || may_be_charset(tree, last) || is_fuzzy_snapshot;
+    let is_proven = !has_other_cause && !is_accepted;
     is_proven.then_some(ProvenLoss::Digests { first, last })
 }
 
@@ -144,7 +238,7 @@ impl ProvenLoss {
     /// # Errors
     /// A file cannot be written or renamed.
     pub fn accept(&self, store: &Store) -> Result<(), Corrupt> {
-        log::warn!(
+        warn!(
             "{} Accepting the data as it is, because the file `initialize` exists.",
             self.reason()
         );
@@ -153,7 +247,7 @@ impl ProvenLoss {
                 reason: format!("Cannot rename {}: {error}.", snapshot.path.display()),
                 remedy: "Move it to another directory, keep it, and restart.".to_owned(),
             }),
-            Self::Digests { last, .. } => store.epochs().accept_mismatch(to_accepted(*last)),
+            Self::Digests { last, .. } => store.epochs().accept_mismatch(Some(to_accepted(*last))),
         }
     }
 }
@@ -164,6 +258,7 @@ mod tests {
     use crate::{replay_to, set_snapshot_zxid, write_tree_snapshot};
     use oxkeeper_proto::records::{CreateTxn, TxnHeader};
     use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
+    use oxkeeper_store::disk::Disk as _;
     use oxkeeper_store::disk::sim::SimDisk;
     use oxkeeper_store::names::Compression;
     use oxkeeper_store::snapshot::SnapshotEnd;
@@ -227,7 +322,7 @@ mod tests {
     }
 
     /// Starts a standalone server, which writes a snapshot at once.
-    fn start(disk: &SimDisk) -> Result<(), Corrupt> {
+    fn start(disk: &SimDisk) -> Result<Option<StandaloneMismatch>, Corrupt> {
         let Opened { store, snapshot, log, .. } = open(disk);
         let mut snapshot = snapshot.unwrap();
         let tree = &mut snapshot.state;
@@ -237,12 +332,14 @@ mod tests {
         for loss in check_standalone(&store, tree, snapshot.digest, &digests)? {
             loss.accept(&store)?;
         }
+        let mismatch = remember_mismatch(&store, tree, &digests)?;
         let zxid = tree.last_zxid();
         let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest: tree.digest() };
         let end = SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) };
         write_tree_snapshot(tree, store.snapshot_writer(zxid, Compression::None).unwrap(), end)
             .unwrap();
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary())
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary())?;
+        Ok(mismatch)
     }
 
     #[test]
@@ -273,6 +370,25 @@ mod tests {
         let disk = write_files("a", Some(fuzzy), &[WrongDigest; 4]);
 
         start(&disk).unwrap();
+    }
+
+    #[test]
+    fn a_persistent_mismatch_is_reported_until_it_is_accepted() {
+        for (prefix, wrong, is_recorded) in [("a", 3, true), ("a", 2, false), ("é", 3, false)] {
+            let disk = write_files(prefix, None, &[vec![Right], vec![WrongDigest; wrong]].concat());
+            let is_reported = |disk| start(disk).unwrap().is_some_and(|it| it.is_recorded);
+            assert_eq!(is_reported(&disk), is_recorded, "{prefix} {wrong}");
+
+            // As after a purge, only the snapshot of the first start is left.
+            let logs = std::path::Path::new("/data/version-2");
+            disk.remove(&logs.join("log.1")).unwrap();
+            assert_eq!(is_reported(&disk), is_recorded, "{prefix} {wrong}");
+
+            disk.put("/data/initialize".as_ref(), b"");
+            for _ in 0..2 {
+                assert_eq!(start(&disk).unwrap(), None);
+            }
+        }
     }
 
     #[test]

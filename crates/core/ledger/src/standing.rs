@@ -2,7 +2,7 @@
 //! its files show data loss.
 
 use log::warn;
-use oxkeeper_proto::EpochStarts;
+use oxkeeper_proto::{EpochStarts, MismatchRun};
 use oxkeeper_store::{EpochError, Evidence, StartupFindings, Store};
 use oxkeeper_zab::{DurableState, Sid};
 
@@ -12,7 +12,7 @@ use oxkeeper_zab::{DurableState, Sid};
 ///
 /// `is_allowed_by_operator` says that the operator lets a new member vote although a voter is
 /// missing (`newcomer-waits`) or was not restored (`restored-votes-lowest`). The file `initialize`
-/// has the same effect.
+/// has the same effect. `mismatch` is the recovered tree's last run of digest mismatches.
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.
@@ -20,11 +20,13 @@ pub fn load_durable_state(
     store: &Store,
     me: Sid,
     is_allowed_by_operator: bool,
+    mismatch: Option<MismatchRun>,
 ) -> Result<DurableState, EpochError> {
     let findings = store.startup_findings();
     let logged = store.log_summary();
+    let mismatch = mismatch.filter(|run| !run.is_excusable).map(|run| run.range);
     let epochs = store.epochs().load(
-        StartupFindings { server: Some(me.0), is_allowed_by_operator, ..findings },
+        StartupFindings { server: Some(me.0), is_allowed_by_operator, mismatch, ..findings },
         logged,
         |zxid| store.mark_at(zxid),
     )?;
@@ -41,6 +43,8 @@ pub fn load_durable_state(
         is_allowed_by_operator: is_allowed_by_operator || findings.is_initialized,
         // A DIFF cannot fill a hole in the middle, so the member must ask for a snapshot.
         has_diverged: epochs.has_hole,
+        zookeeper_epoch: epochs.is_mismatch_from_zookeeper.then(|| findings.last.epoch()),
+        is_copy: epochs.is_copy,
         last_mark: logged.last.mark,
         last_committed: epochs.last_committed,
         // `oxkeeper.epochs` lists the epochs up to the snapshot, and the log shows the later ones.

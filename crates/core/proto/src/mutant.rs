@@ -242,6 +242,12 @@ pub enum Mutant {
     GapIgnoresMismatch,
     /// An observer keeps its tree after a digest mismatch.
     ObserverIgnoresMismatch,
+    /// A leader with an unconfirmed mismatch writes its own digests, which end that mismatch.
+    LeaderClearsOwnMismatch,
+    /// A voter that has copied its leader's tree counts for that tree in a poll.
+    CopyIsWitness,
+    /// The closeSession for orphaned ephemeral znodes lists the leader's paths.
+    OrphanPathsListed,
     /// Clients get the derived password before a quorum has stored that protection is off.
     ReleasedBeforeQuorum,
     /// Protection resumes in the range that it had before.
@@ -333,6 +339,9 @@ impl Mutant {
         (Self::LateMismatchCostsVote, "mismatch-survives-restart, after a crash"),
         (Self::GapIgnoresMismatch, "gap-has-no-vote, a digest mismatch"),
         (Self::ObserverIgnoresMismatch, "quorum-decides-digest, an observer"),
+        (Self::LeaderClearsOwnMismatch, "leader-keeps-its-mismatch"),
+        (Self::CopyIsWitness, "copy-is-no-witness"),
+        (Self::OrphanPathsListed, "orphans-are-logged"),
         (Self::ReleasedBeforeQuorum, "password-keeps-session, an unconfirmed closure"),
         (Self::RangeReopened, "password-keeps-session, a new range"),
         (Self::ReportedKeyIgnored, "password-keeps-session, an outdated leader"),

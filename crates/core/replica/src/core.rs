@@ -434,6 +434,7 @@ impl Core {
             Input::Progress { link } => self.zab.handle(now_ms, Zab::Progress { link }),
             Input::DiskBlocked => self.zab.handle(now_ms, Zab::DiskBlocked),
             Input::TruncateRefused => self.zab.handle(now_ms, Zab::TruncateRefused),
+            Input::HistoryAdopted { is_copy } => self.zab.set_copy(is_copy),
             Input::MismatchChanged => self.report_mismatch(now, tree),
             Input::Digest { zxid, digest } => {
                 self.report_mismatch(now, tree);

@@ -123,6 +123,9 @@ pub struct OpenOptions {
     /// Whether the server is an ensemble member. It can then get new data from a leader, so
     /// [`History::corrupt_snapshot`] does not stop it from starting.
     pub is_member: bool,
+    /// The id of a member whose ensemble has other voters, which can decide whether its tree is
+    /// right. See [`standing::StartupFindings::is_written_by_zookeeper`].
+    pub id_among_voters: Option<i64>,
 }
 
 impl Default for OpenOptions {
@@ -132,6 +135,7 @@ impl Default for OpenOptions {
             autocreate_database: true,
             trust_empty_snapshot: false,
             is_member: false,
+            id_among_voters: None,
         }
     }
 }

@@ -4,6 +4,7 @@
 pub mod adopt;
 pub mod integrity;
 mod locks;
+mod mixed_logs;
 mod open;
 pub mod purge;
 mod read_log;
@@ -11,6 +12,7 @@ mod reload;
 mod truncate;
 
 pub use locks::check_no_log_writer;
+pub use mixed_logs::MixedLogs;
 pub use open::{INITIALIZE, Opened};
 pub use reload::ReplaySize;
 

@@ -48,6 +48,11 @@ impl ServerConfig {
             autocreate_database: self.storage.db_autocreate,
             trust_empty_snapshot: self.storage.trust_empty_snapshot,
             is_member: self.ensemble.is_some(),
+            id_among_voters: self
+                .ensemble
+                .as_ref()
+                .filter(|it| it.config.voters().any(|voter| voter != it.my_id))
+                .map(|it| it.my_id.0),
         }
     }
 

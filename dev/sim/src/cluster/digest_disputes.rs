@@ -4,7 +4,7 @@
 use super::file_faults::FileFault;
 use super::quiet_phase::{Aborted, INTERVAL_MS, WAITING_INTERVAL_MS};
 use super::*;
-use crate::wrong_tree::{falsify_files, is_wrong};
+use crate::wrong_tree::{falsify_files, has_orphans_path, is_wrong};
 use oxkeeper_zab::AfterTransfer;
 
 /// How long each step of the experiment may take. That covers an election after `initLimit`, and
@@ -19,6 +19,8 @@ struct Dispute {
     wrong: usize,
     /// Whether it has also lost transactions.
     has_gap: bool,
+    /// The voter that was emptied, and may copy the wrong tree.
+    emptied: Option<usize>,
     /// The voters that are down.
     stopped: Vec<usize>,
 }
@@ -35,8 +37,11 @@ impl Cluster {
 
         let members = self.member_hosts();
         let wrong = members[random.below(members.len() as u64) as usize];
-        let mut dispute = Dispute { wrong, has_gap: false, stopped: Vec::new() };
+        let mut dispute = Dispute { wrong, has_gap: false, emptied: None, stopped: Vec::new() };
         self.write(&dispute)?;
+        self.wait(&dispute, "a copy is not confirmed", |cluster| {
+            !cluster.running_hosts().any(|it| cluster.is_voter(it) && cluster.peer_of(it).is_copy())
+        })?;
 
         if random.one_in(5) && self.may_lose_files(wrong) {
             self.falsify_with_gap(&mut dispute, random)?;
@@ -49,6 +54,10 @@ impl Cluster {
         if !self.has_intact_quorum(&dispute) {
             self.check_undecided(&dispute, random)?;
             self.report[Counter::UndecidedDisputes] += 1;
+
+            if let Some(&host) = dispute.stopped.first().filter(|_| random.one_in(3)) {
+                return self.check_copy(&mut dispute, host, random);
+            }
         }
         for host in std::mem::take(&mut dispute.stopped) {
             self.start_again(host)?;
@@ -64,7 +73,7 @@ impl Cluster {
         for host in 0..self.hosts.len() {
             self.stop_server(host, None);
         }
-        self.falsify_disk(&self.hosts[dispute.wrong].disk.clone())?;
+        self.falsify_disk(&self.hosts[dispute.wrong].disk.clone(), random.one_in(2))?;
 
         if random.one_in(2) {
             for host in self.member_hosts().into_iter().filter(|host| *host != dispute.wrong) {
@@ -98,7 +107,7 @@ impl Cluster {
         self.wait(dispute, "members do not become equal", Self::is_idle)?;
         let archive = self.hosts[wrong].disk.fork();
         archive.crash();
-        self.falsify_disk(&archive)?;
+        self.falsify_disk(&archive, false)?;
         self.hosts[wrong].archive = Some(archive);
 
         let archived = self.oracle.last_committed();
@@ -114,8 +123,8 @@ impl Cluster {
         self.start_again(wrong)
     }
 
-    fn falsify_disk(&mut self, disk: &SimDisk) -> Result<(), Aborted> {
-        falsify_files(&(Arc::new(disk.clone()) as DiskRef)).ok_or(Aborted)?;
+    fn falsify_disk(&mut self, disk: &SimDisk, has_orphan: bool) -> Result<(), Aborted> {
+        falsify_files(&(Arc::new(disk.clone()) as DiskRef), has_orphan).ok_or(Aborted)?;
         disk.crash();
         self.report[Counter::WrongTrees] += 1;
         Ok(())
@@ -153,6 +162,31 @@ impl Cluster {
             self.has_wrong_tree(dispute.wrong),
             "seed {seed}: quorum-decides-digest: a voter replaced its data without a quorum"
         );
+        Ok(())
+    }
+
+    /// Empties a stopped voter during an undecided dispute. It copies the leader, right or wrong,
+    /// which must not decide the dispute, also after its restart.
+    fn check_copy(
+        &mut self,
+        dispute: &mut Dispute,
+        host: usize,
+        random: &mut Random,
+    ) -> Result<(), Aborted> {
+        self.wait(dispute, "members do not become equal", Self::is_idle)?;
+        if !self.replace_files(host, FileFault::Emptied, random) {
+            return Err(Aborted);
+        }
+        dispute.emptied = Some(host);
+
+        for _ in 0..2 {
+            self.stop_server(host, None);
+            self.start_again(host)?;
+            self.wait(dispute, "an emptied voter does not join", Self::all_running_serve)?;
+            self.write(dispute)?;
+            self.run_checked(dispute, self.sync_limit_ms(), WAITING_INTERVAL_MS)?;
+        }
+        self.report[Counter::CopiesInDisputes] += 1;
         Ok(())
     }
 
@@ -231,11 +265,18 @@ impl Cluster {
         for _ in 0..ms.div_ceil(interval_ms) {
             self.run_fairly_for(interval_ms, interval_ms)?;
 
+            for host in self.running_hosts().filter(|host| self.hosts[*host].is_serving()) {
+                let tree = self.hosts[host].member.as_ref().expect("it runs").tree();
+                assert!(
+                    is_wrong(tree) || has_orphans_path(tree),
+                    "seed {seed}: orphans-are-logged: intact member {host} has lost a znode"
+                );
+            }
             for host in self.running_hosts().filter(|host| self.has_wrong_tree(*host)) {
                 assert!(
-                    host == dispute.wrong || !self.is_voter(host),
-                    "seed {seed}: quorum-decides-digest, no-needless-snap: intact member {host} \
-                     has copied the wrong tree"
+                    host == dispute.wrong || Some(host) == dispute.emptied || !self.is_voter(host),
+                    "seed {seed}: quorum-decides-digest, no-needless-snap, copy-is-no-witness: \
+                     intact member {host} has copied the wrong tree"
                 );
                 assert!(
                     !dispute.has_gap || self.peer_of(host).standing() == Standing::Gap,

@@ -94,6 +94,7 @@ counters! {
     WrongTrees 30 "quiet phase: wrong trees",
     WrongTreesWithGap 3 "quiet phase: wrong trees on members with a gap",
     UndecidedDisputes 8 "quiet phase: wrong trees without a deciding quorum",
+    CopiesInDisputes 2 "quiet phase: voters emptied during a dispute",
     QuietReloads 0 "quiet phase: rolling reloads",
     UndisturbedClients 15 "quiet phase: clients that noticed no reload",
 

@@ -131,6 +131,10 @@ impl Effects for CoreEffects<'_> {
         self.log.push(LogWork::SessionKey(record));
     }
 
+    fn save_confirmation(&mut self) {
+        self.log.push(LogWork::Confirmation);
+    }
+
     fn apply(&mut self, commits: &mut Vec<Commit>) {
         self.after.has_waiting_client |= commits.iter().any(|commit| commit.origin.is_some());
         let waiting = self.commits.get_or_insert_with(|| self.dispatcher.lock_commits());

@@ -448,7 +448,9 @@ impl PendingReload {
         }
 
         if let Some(zxid) = handoff_state.digest_mismatch {
-            health.replacements.record_mismatch(Zxid(zxid));
+            let mismatch =
+                oxkeeper_ledger::StandaloneMismatch { zxid: Zxid(zxid), is_recorded: false };
+            health.replacements.record_mismatch(mismatch);
         }
         inherit_findings(health, handoff_state.replaced_data, handoff_state.last_repair);
         for warning in handoff_state.warnings {

@@ -60,7 +60,8 @@ impl Opened {
             .flatten();
         let (recovered, speed) =
             recover(&config, &metrics, now, inherited_state.as_ref(), is_restored)?;
-        let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks, .. } = recovered;
+        let Recovered { store, tree, snapshot_zxid, replayed, mismatch, tail, disk: locks, .. } =
+            recovered;
 
         // Timers count from here: loading may have taken longer than any of them.
         let now = clock::now();
@@ -81,8 +82,8 @@ impl Opened {
         };
         let services = Arc::new(Services::new(config, schemes, metrics, store, startup));
         session_key::load(&services, &mut core, &tree, now);
-        if replayed.has_diverged {
-            services.health.replacements.record_mismatch(tree.last_zxid());
+        if let Some(mismatch) = mismatch {
+            services.health.replacements.record_mismatch(mismatch);
         }
 
         Ok(Self {
@@ -190,9 +191,13 @@ fn open_peer(
         return Ok(None);
     };
 
-    let mut durable: DurableState =
-        oxkeeper_ledger::load_durable_state(store, ensemble.my_id, config.storage.new_member_votes)
-            .map_err(|error| Failure::unexpected(error.to_string()))?;
+    let mut durable: DurableState = oxkeeper_ledger::load_durable_state(
+        store,
+        ensemble.my_id,
+        config.storage.new_member_votes,
+        tree.last_mismatch(),
+    )
+    .map_err(|error| Failure::unexpected(error.to_string()))?;
     if !config.storage.force_sync {
         let marked = store.epochs().mark_last_committed_stale();
         marked.map_err(|error| {

@@ -2,24 +2,25 @@
 //! after a mismatch.
 
 use crate::system::locks::unpoisoned;
+use oxkeeper_ledger::StandaloneMismatch;
 use oxkeeper_monitor::health::ReplacedData;
-use oxkeeper_proto::Zxid;
 use std::sync::Mutex;
 
 #[derive(Default)]
 pub(crate) struct Replacements {
-    /// The zxid of a digest mismatch with which a standalone server has started.
-    mismatch: Mutex<Option<Zxid>>,
+    /// The digest mismatch with which a standalone server has started.
+    mismatch: Mutex<Option<StandaloneMismatch>>,
     /// The last replacement, for the health check `data-replaced`.
     last: Mutex<Option<ReplacedData>>,
 }
 
 impl Replacements {
-    pub(crate) fn record_mismatch(&self, zxid: Zxid) {
-        *unpoisoned(self.mismatch.lock()) = Some(zxid);
+    /// Keeps the first mismatch: the new process of a reload knows whether it is recorded.
+    pub(crate) fn record_mismatch(&self, mismatch: StandaloneMismatch) {
+        unpoisoned(self.mismatch.lock()).get_or_insert(mismatch);
     }
 
-    pub(crate) fn mismatch(&self) -> Option<Zxid> {
+    pub(crate) fn mismatch(&self) -> Option<StandaloneMismatch> {
         *unpoisoned(self.mismatch.lock())
     }
 

@@ -85,6 +85,7 @@ pub trait QueueWriter: Writer {
                         self.handle(Input::SessionKeySaved(record));
                     }
                 }
+                Work::Confirmation => self.state().ledger.confirm_copy(),
                 Work::Pause(pause) => self.request_pause(pause),
                 Work::Step(_) => {
                     self.state().queue.push_front(work);
@@ -164,8 +165,9 @@ fn change_files(writer: &mut impl QueueWriter, step: DiskStep) -> Result<(), Hal
         StepOutcome::Unchanged => {}
         StepOutcome::Blocked(error) => return Err(Halt::StepBlocked(error)),
         StepOutcome::Replaced(tree) => writer.replace_tree(step, tree),
-        StepOutcome::Adopted { through, set_aside, mismatch } => {
+        StepOutcome::Adopted { through, set_aside, mismatch, is_copy } => {
             writer.adopt_history(through, set_aside, mismatch);
+            writer.handle(Input::HistoryAdopted { is_copy });
         }
         StepOutcome::TruncateRefused => writer.handle(Input::TruncateRefused),
         StepOutcome::SnapshotRefused { reason, reloaded } => {

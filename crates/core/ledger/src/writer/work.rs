@@ -14,6 +14,8 @@ pub enum Work<Pause> {
     Config(ConfigStep),
     /// Persists the session key, likewise.
     SessionKey(KeyRecord),
+    /// Persists that a poll has confirmed the tree, before any later snapshot replaces it.
+    Confirmation,
     /// Makes the writer wait, for a reload.
     Pause(Pause),
 }

@@ -13,7 +13,12 @@ pub enum MismatchUpdate {
     /// Leave the record as it is.
     Keep,
     /// Record this run of mismatches, or none.
-    Set(Option<MismatchRange>),
+    Set {
+        /// The zxids of the run.
+        range: Option<MismatchRange>,
+        /// Whether ZooKeeper logged its last digest.
+        is_from_zookeeper: bool,
+    },
 }
 
 /// Returns what a member's core must be told about the digests of an applied batch.
@@ -42,8 +47,13 @@ impl Core {
         // A run that a charset may explain costs no vote. It can last for as long as a ZooKeeper
         // server leads, and its record would hide a log that is lost in that time.
         match tree.last_mismatch().filter(|run| !run.is_excusable) {
-            Some(run) => MismatchUpdate::Set(Some(run.range)),
-            None if self.zab.is_serving() => MismatchUpdate::Set(None),
+            Some(run) => MismatchUpdate::Set {
+                range: Some(run.range),
+                is_from_zookeeper: self.zab.is_from_zookeeper(run),
+            },
+            None if self.zab.is_serving() => {
+                MismatchUpdate::Set { range: None, is_from_zookeeper: false }
+            }
             // The tree may be a placeholder.
             None => MismatchUpdate::Keep,
         }

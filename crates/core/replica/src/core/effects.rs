@@ -29,6 +29,9 @@ pub trait Effects {
     /// See [`Output::SaveSessionKey`].
     fn save_session_key(&mut self, record: KeyRecord);
 
+    /// See [`Output::SaveConfirmation`].
+    fn save_confirmation(&mut self);
+
     /// See [`Output::Apply`]. The implementation takes the commits out of the vector. The core
     /// reuses whatever allocation is left in it.
     fn apply(&mut self, commits: &mut Vec<Commit>);
@@ -51,6 +54,7 @@ pub trait Effects {
                 Output::Peer(step) => self.peer_step(step),
                 Output::Config(step) => self.config_step(step),
                 Output::SaveSessionKey(record) => self.save_session_key(record),
+                Output::SaveConfirmation => self.save_confirmation(),
                 Output::Apply(mut commits) => {
                     self.apply(&mut commits);
                     self.core().reuse(commits);

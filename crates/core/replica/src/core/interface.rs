@@ -235,6 +235,11 @@ pub enum Input {
     /// The log could not be truncated as the leader asked, and the files are unchanged. Until
     /// [`DiskStep::Resume`], the storage layer skips all further steps except barriers.
     TruncateRefused,
+    /// A leader's snapshot has replaced the files.
+    HistoryAdopted {
+        /// See [`oxkeeper_zab::Peer::set_copy`].
+        is_copy: bool,
+    },
     /// A disk step must wait for an operator. The role ends, and the server takes part in no
     /// election until the step is done.
     DiskBlocked,
@@ -304,6 +309,8 @@ pub enum Output {
     /// Write the session key before any later [`Output::Append`]; answered by
     /// [`Input::SessionKeySaved`] if that succeeds.
     SaveSessionKey(KeyRecord),
+    /// See [`oxkeeper_zab::Output::SaveConfirmation`].
+    SaveConfirmation,
     /// Pass these to [`apply`](crate::execution::apply::apply), in order; answered by [`Input::Applied`].
     Apply(Vec<Commit>),
     /// Put an item into the inbox of a front.

@@ -68,11 +68,29 @@ impl Core {
     /// Starts to serve clients, now that the tree is up to date. `waiting` holds the requests that
     /// learners have sent since the election.
     pub(super) fn begin_leading(&mut self, now: Now, tree: &Tree, waiting: Vec<LearnerRequest>) {
+        // The last commits of the previous epoch may have begun a mismatch.
+        self.report_mismatch(now, tree);
         self.resolve_in_flight();
         self.lead(now, tree);
         self.resume(now, tree);
+        self.close_orphaned_sessions(now, tree);
         for request in waiting {
             self.learner_request(now, tree, request);
+        }
+    }
+
+    /// Deletes the ephemeral znodes whose session no longer exists, through the log, so that all
+    /// members do it at one zxid (`orphans-are-logged`). The tracker never learns of these
+    /// sessions, so no client can resume them.
+    fn close_orphaned_sessions(&mut self, now: Now, tree: &Tree) {
+        for session in tree.orphaned_owners() {
+            warn!("Deleting orphaned ephemeral znodes: session {session} no longer exists");
+            let (preparer, next) = self.next_txn(now, session, 0);
+            let zxid = next.zxid;
+            let payload = preparer.close_orphaned_session(&next, tree);
+            let entry =
+                InFlight { closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) };
+            self.propose(now, zxid, payload, entry);
         }
     }
 

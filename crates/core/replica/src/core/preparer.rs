@@ -16,7 +16,7 @@ use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{
-    ErrorCode, JuteError, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid,
+    ErrorCode, JuteError, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid, mutant,
 };
 use oxkeeper_tree::{Plan, Tree};
 use oxkeeper_zab::Peer;
@@ -189,7 +189,9 @@ impl Preparer {
             _ => {}
         }
 
-        Some((payload, self.overlay.take_plan(tree, write.op == OpCode::MULTI)))
+        // A plan expects the digest at the end of its transaction.
+        let plan = self.overlay.take_plan(tree, write.op == OpCode::MULTI);
+        Some((payload, plan.filter(|_| !next.peer.withholds_digests())))
     }
 
     /// Validates a write, adds its changes to the overlay, and returns its transaction. After an
@@ -242,6 +244,19 @@ impl Preparer {
         self.finish(next, usize::MAX).expect("without a limit")
     }
 
+    /// Returns the closeSession for ephemeral znodes whose session no longer exists. It lists no
+    /// paths, because on other members they may belong to live sessions (`orphans-are-logged`).
+    pub(super) fn close_orphaned_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
+        if mutant!(OrphanPathsListed) {
+            return self.close_session(next, tree);
+        }
+
+        self.begin(next, OpCode::CLOSE_SESSION);
+        self.prepare_context(next, tree, &mut 0).close_session(next.session, None);
+        // It has no digest either, because ZooKeeper would read that as the list.
+        self.encoder.finish(None, usize::MAX).expect("without a limit")
+    }
+
     /// Returns the transaction that deletes a container or TTL znode, or `None` if the znode is no
     /// longer due for deletion.
     pub(super) fn reap(
@@ -275,7 +290,8 @@ impl Preparer {
     /// Returns the payload; `None` if it is longer than `max_length` bytes.
     #[inline]
     fn finish(&mut self, next: &NextTxn<'_>, max_length: usize) -> Option<Bytes> {
-        let digest = next.options.digest_enabled.then(|| self.overlay.digest());
+        let has_digest = next.options.digest_enabled && !next.peer.withholds_digests();
+        let digest = has_digest.then(|| self.overlay.digest());
         self.encoder.finish(digest, max_length)
     }
 

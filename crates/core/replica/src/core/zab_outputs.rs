@@ -61,6 +61,7 @@ impl Core {
                     }
                     self.outputs.push_back(Output::Config(step));
                 }
+                Zab::SaveConfirmation => self.outputs.push_back(Output::SaveConfirmation),
                 Zab::SaveSessionKey(record) => {
                     // The fronts get the record now, before any session of its range is applied.
                     self.schemes.passwords().set_record(record);

@@ -433,7 +433,10 @@ impl Ensemble {
                 Output::Peer(PeerStep::Synchronise { .. }) => {
                     unreachable!("all histories are in memory")
                 }
-                Output::Disk(_) | Output::Config(_) | Output::SaveSessionKey(_) => {}
+                Output::Disk(_)
+                | Output::Config(_)
+                | Output::SaveSessionKey(_)
+                | Output::SaveConfirmation => {}
             }
         }
         self.deliveries.extend(deliveries);

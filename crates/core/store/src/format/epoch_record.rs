@@ -11,10 +11,13 @@
 //! | `standing` | `whole` once the server has synchronised or led; otherwise `new` | `whole` with `current`; `new` before the first epoch file, before a restore, and in standalone mode |
 //! | `held` | zxid and hash of the last transaction known to be committed and locally durable | when serving starts, after each snapshot, every 10 s during writes (skipped once while joining a leader), at shutdown; never with `forceSync=no` |
 //! | `held_stale` | `1` if `held` may be far behind the log, as after ZooKeeper or with `forceSync=no` | at startup; removed when `held` advances |
-//! | `mismatch` | first zxid of a member's last run of digest mismatches, and the next zxid with a matching digest, if any | before `held`, also with `forceSync=no`; removed by a restore and in standalone mode |
+//! | `mismatch` | first zxid of a member's last run of digest mismatches, and the next zxid with a matching digest, if any | before `held`, also with `forceSync=no`; at startup if ZooKeeper wrote the log last; removed by a restore and in standalone mode |
+//! | `mismatch_zookeeper` | `1` if ZooKeeper logged the last digest of that run | with `mismatch` |
+//! | `copy` | `1` if the tree came from a leader's snapshot, and no poll has confirmed it | before that snapshot replaces the data; removed after the poll, by a restore and in standalone mode |
 //! | `lost` | first zxid of a log deleted at run time | with `held`, until a snapshot covers it |
 //! | `utf8_epoch` | last epoch in which a transaction's digest matched while a non-ASCII path existed | when it grows, at the same moments as `held`, also with `forceSync=no`; removed by a restore and in standalone mode |
 //! | `accepted_mismatch` | zxid and computed digest of the last transaction of a lasting digest mismatch that an operator has accepted | by a standalone server that starts with `initialize`; removed by a restore and in an ensemble |
+//! | `reported_mismatch` | first zxid of a persistent digest mismatch with which a standalone server has started | at that start; removed by `initialize`, by a restore and in an ensemble |
 //! | `begin` | zxid and hash of each epoch's first transaction, for up to 256 latest epochs; zxid 0 means an empty start, and hash 0 a restore point | with `held`; a restore point at startup |
 //!
 //! Format 2 of `oxkeeper.epochs` has the line `oxkeeper.epochs 2`, one line per key, and an
@@ -53,6 +56,10 @@ pub struct EpochRecord {
     pub is_last_committed_stale: bool,
     /// The last run of digest mismatches that the member had at run time.
     pub mismatch: Option<MismatchRange>,
+    /// Whether ZooKeeper logged the last digest of that run, which may then be a wrong one.
+    pub is_mismatch_from_zookeeper: bool,
+    /// Whether the tree is an unconfirmed copy of a leader's (`copy-is-no-witness`).
+    pub is_copy: bool,
     /// The first transaction of each epoch.
     pub epoch_starts: EpochStarts,
     /// The first zxid of a log that was removed while the server was running. It is cleared once a
@@ -63,6 +70,8 @@ pub struct EpochRecord {
     pub utf8_epoch: Option<u32>,
     /// The tree with which an operator has let a standalone server start despite its digests.
     pub accepted_mismatch: Option<AcceptedMismatch>,
+    /// The digest mismatch that a standalone server reports until an operator accepts it.
+    pub reported_mismatch: Option<Zxid>,
 }
 
 /// Identifies a tree whose digest differs from that in the log. A further loss gives another one.
@@ -112,6 +121,9 @@ impl EpochRecord {
                 "held" => record.last_committed = Some(parse_milestone(value)?),
                 "held_stale" => record.is_last_committed_stale = value == "1",
                 "mismatch" => record.mismatch = Some(parse_range(value)?),
+                "mismatch_zookeeper" => record.is_mismatch_from_zookeeper = value == "1",
+                "copy" => record.is_copy = value == "1",
+                "reported_mismatch" => record.reported_mismatch = Some(parse_zxid(value)?),
                 "lost" => record.lost_log = Some(parse_zxid(value)?),
                 "utf8_epoch" => record.utf8_epoch = Some(value.parse().ok()?),
                 "accepted_mismatch" => {
@@ -141,6 +153,7 @@ impl EpochRecord {
         // A standalone ZooKeeper would continue the same epoch, in its own charset.
         self.utf8_epoch = None;
         self.mismatch = None;
+        self.is_copy = false;
     }
 
     /// Returns whether ZooKeeper has written `accepted`, the content of `acceptedEpoch`, after this
@@ -173,6 +186,15 @@ impl EpochRecord {
         if let Some(MismatchRange { first, end }) = self.mismatch {
             let end = end.map(|end| format!(" {end:x}")).unwrap_or_default();
             line("mismatch", format!("{first:x}{end}"));
+            if self.is_mismatch_from_zookeeper {
+                line("mismatch_zookeeper", "1".to_owned());
+            }
+        }
+        if self.is_copy {
+            line("copy", "1".to_owned());
+        }
+        if let Some(zxid) = self.reported_mismatch {
+            line("reported_mismatch", format!("{zxid:x}"));
         }
         if let Some(log) = self.lost_log {
             line("lost", format!("{log:x}"));

@@ -12,6 +12,7 @@
 //! *catch-up* is the synchronisation with a leader. An *announcement* is the file
 //! `currentEpoch.tmp`; see [`EpochFiles::announce_current`].
 
+mod copies;
 mod election;
 mod mismatches;
 mod standalone;
@@ -56,6 +57,10 @@ pub struct Epochs {
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch, as far as the record lists them.
     pub epoch_starts: EpochStarts,
+    /// Whether ZooKeeper logged the last digest of the recorded mismatch, which is still open.
+    pub is_mismatch_from_zookeeper: bool,
+    /// Whether the tree is an unconfirmed copy of a leader's.
+    pub is_copy: bool,
 }
 
 /// Why a member's epochs were not loaded.
@@ -241,10 +246,22 @@ impl EpochFiles {
             epoch_starts,
             is_last_committed_stale,
             mismatch: own_record.and_then(|record| record.mismatch).filter(|_| !is_outdated),
+            is_mismatch_from_zookeeper: own_record
+                .is_some_and(|record| record.is_mismatch_from_zookeeper),
+            // A corrupt record may have said so.
+            is_copy: record.as_ref().is_some_and(|record| record.is_copy)
+                || found.corrupt_state_file == Some(names::EPOCH_RECORD),
             lost_log: None,
             utf8_epoch: own_record.and_then(|record| record.utf8_epoch),
             accepted_mismatch: None,
+            reported_mismatch: None,
         };
+        // Once this record is written, the files no longer show that ZooKeeper wrote last. So the
+        // mismatch must be part of it.
+        if found.is_written_by_zookeeper {
+            new.mismatch = found.mismatch;
+            new.is_mismatch_from_zookeeper = true;
+        }
         note_restore(&mut new, logged);
         // The operator's override lets a restored server vote with its full epoch, so no restore
         // point is recorded.
@@ -276,6 +293,9 @@ impl EpochFiles {
                 || (standing == Standing::Gap && found.missing_log.or(found.unfinished).is_some()),
             last_committed,
             epoch_starts: new.epoch_starts,
+            is_mismatch_from_zookeeper: new.is_mismatch_from_zookeeper
+                && new.mismatch.is_some_and(|range| range.end.is_none()),
+            is_copy: new.is_copy,
         })
     }
 
@@ -449,8 +469,10 @@ impl EpochFiles {
             last_committed: None,
             epoch_starts: EpochStarts::default(),
             mismatch: None,
+            is_copy: false,
             utf8_epoch: None,
             accepted_mismatch: None,
+            reported_mismatch: None,
             ..record
         })
     }
@@ -551,7 +573,9 @@ impl EpochFiles {
             Stored::Missing => Ok(None),
             // A member with a gap starts without replacing a corrupt record. It must still be new
             // at best after the first change.
-            Stored::Corrupt => Ok(Some(EpochRecord { is_new: true, ..self.record_of_files()? })),
+            Stored::Corrupt => {
+                Ok(Some(EpochRecord { is_new: true, is_copy: true, ..self.record_of_files()? }))
+            }
             Stored::Unreadable(error) => Err(error),
         }
     }

@@ -12,6 +12,7 @@
 use crate::format::epoch_record::EpochRecord;
 use crate::recovery::evidence::{DataLoss, Evidence, ForeignData};
 use oxkeeper_proto::lineage::{Mark, Milestone, Standing};
+use oxkeeper_proto::mismatch::MismatchRange;
 use oxkeeper_proto::zxid::Zxid;
 
 /// What a start has found in the logs and snapshots.
@@ -44,6 +45,11 @@ pub struct StartupFindings {
     pub server: Option<i64>,
     /// The mark that the log has at the zxid of [`EpochRecord::last_committed`].
     pub mark_at_last_committed: Mark,
+    /// Whether ZooKeeper wrote the log last, and this is a whole member with other voters. A digest
+    /// mismatch in that log counts as recorded (`mismatch-survives-restart`).
+    pub is_written_by_zookeeper: bool,
+    /// The last run of digest mismatches in the replay, unless a charset may explain it.
+    pub mismatch: Option<MismatchRange>,
 }
 
 /// The numbers in the epoch files; `None` for a missing file.

@@ -198,6 +198,13 @@ impl Store {
         let snapshot_name = snapshot.as_ref().map(|snapshot| &*snapshot.name);
         store.register_recovered_files(snapshot_name, history.index_entries)?;
 
+        if let server @ Some(_) = options.id_among_voters {
+            let found = StartupFindings { server, ..store.findings };
+            let mark_at = |zxid| store.mark_at(zxid);
+            store.findings.is_written_by_zookeeper =
+                store.epochs.is_written_by_zookeeper(found, &store.logged, &logs, mark_at);
+        }
+
         let digest_at_base = history.digest_at_base;
         let is_snapshot_suspect =
             snapshot.as_ref().is_some_and(|snapshot| is_snapshot_suspect(snapshot, digest_at_base));

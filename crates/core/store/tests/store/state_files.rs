@@ -238,7 +238,7 @@ fn known_mismatches(files: &Files) -> (Option<MismatchRange>, Option<Zxid>) {
 fn a_recorded_mismatch_outlasts_restarts_but_not_a_run_of_zookeeper() {
     let files = Files::new();
     let range = MismatchRange { first: LAST, end: None };
-    files.start_member().unwrap().0.epochs().record_mismatch(Some(range)).unwrap();
+    files.start_member().unwrap().0.epochs().record_mismatch(Some(range), false).unwrap();
     files.start_member().unwrap();
     assert_eq!(known_mismatches(&files), (Some(range), Some(LAST.next())));
 
@@ -270,7 +270,7 @@ fn a_stale_last_committed_zxid_excuses_no_mismatch() {
 fn an_interrupted_promise_lets_no_record_excuse_a_lost_log() {
     let files = Files::new();
     let (store, _) = files.start_member().unwrap();
-    store.epochs().record_mismatch(Some(MismatchRange { first: LAST, end: None })).unwrap();
+    store.epochs().record_mismatch(Some(MismatchRange { first: LAST, end: None }), false).unwrap();
     let mut log = store.txn_log(common::options()).unwrap();
     log.append(&[payload(Zxid::new(2, 1).0, b"data")]).unwrap();
     log.close().unwrap();

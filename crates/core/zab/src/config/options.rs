@@ -171,6 +171,10 @@ pub struct DurableState {
     /// The tree does not match the history, because a log is missing or digests differ. Only a
     /// snapshot repairs it.
     pub has_diverged: bool,
+    /// The epoch in which ZooKeeper logged the last digest that did not match, if it did.
+    pub zookeeper_epoch: Option<u32>,
+    /// See [`crate::Peer::set_copy`].
+    pub is_copy: bool,
     /// The mark of the last transaction.
     pub last_mark: Mark,
     /// The last transaction that is known to be committed.

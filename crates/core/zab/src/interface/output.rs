@@ -33,6 +33,8 @@ pub enum Output {
     /// Use this key record from now on, and write it before any later append. Answer with
     /// [`crate::Peer::confirm_session_key`] if the write succeeds.
     SaveSessionKey(KeyRecord),
+    /// Record that the tree is no longer an unconfirmed copy, in order with the disk steps.
+    SaveConfirmation,
     /// Apply a committed transaction. Transactions come in the order of their zxids, each once.
     Commit {
         /// The transaction's zxid.
@@ -243,7 +245,7 @@ pub enum ClientEvent {
     /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that
     /// was committed before it.
     Synced,
-    /// Leader: secret sessions need a new range; call [`crate::Peer::open_session_range`].
+    /// Leader: the session key depends on the sessions in the tree; call [`crate::Peer::open_session_range`].
     RangeWanted,
     /// Close the connections whose clients hold a secret password, so that they get the derived one.
     RetireSecretPasswords,

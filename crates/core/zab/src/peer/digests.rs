@@ -10,6 +10,30 @@ impl Peer {
         self.shared.dispute.mismatch
     }
 
+    /// Returns whether this server, as leader, must write no digests
+    /// (`leader-keeps-its-mismatch`). They would match its own tree, and so end its mismatch before
+    /// a quorum has confirmed that tree.
+    #[inline]
+    pub fn withholds_digests(&self) -> bool {
+        self.shared.dispute.withholds_digests()
+    }
+
+    /// Returns whether the last digest of a run is from a ZooKeeper leader, or precedes one.
+    pub fn is_from_zookeeper(&self, run: MismatchRun) -> bool {
+        self.shared.dispute.is_from_zookeeper(run)
+    }
+
+    /// Sets whether the tree came from a leader's snapshot. Such a copy is wrong if that leader's
+    /// tree was, so it counts in no poll until one has confirmed it (`copy-is-no-witness`).
+    pub fn set_copy(&mut self, is_copy: bool) {
+        self.shared.dispute.is_copy = is_copy;
+    }
+
+    /// Returns whether the tree is a copy that no poll has confirmed.
+    pub fn is_copy(&self) -> bool {
+        self.shared.dispute.is_copy
+    }
+
     /// Returns a difference between this tree and another member's that no quorum has settled. A
     /// member with a gap has none: it takes the tree of its next leader.
     pub fn digest_dispute(&self) -> Option<DigestDispute> {
@@ -38,7 +62,11 @@ impl Peer {
 
     fn own_dispute(&self) -> Option<DigestDispute> {
         let dispute = &self.shared.dispute;
-        if let Some(zxid) = dispute.outvoted() {
+        let differs_since = match &self.state {
+            State::Following(following) => following.differs_since(),
+            _ => None,
+        };
+        if let Some(zxid) = dispute.outvoted().or(differs_since) {
             return Some(DigestDispute { zxid, is_excusable: false, followers: Vec::new() });
         }
 

@@ -3,7 +3,7 @@
 //! A digest mismatch shows that two trees differ, but not which one is right. The member's tree is
 //! *disputed* until a digest matches again, a quorum confirms the tree, or a snapshot replaces it.
 
-use oxkeeper_proto::{MismatchRun, Zxid};
+use oxkeeper_proto::{MismatchRun, Zxid, mutant};
 
 /// The pause before the same leader may replace a tree for the second time.
 const FIRST_REPAIR_PAUSE_MS: u64 = 10 * 60 * 1000;
@@ -13,6 +13,10 @@ const FIRST_REPAIR_PAUSE_MS: u64 = 10 * 60 * 1000;
 pub(crate) struct Dispute {
     /// The tree's open run of mismatches.
     pub mismatch: Option<MismatchRun>,
+    /// The last epoch that ZooKeeper is known to have led.
+    pub zookeeper_epoch: Option<u32>,
+    /// See [`crate::Peer::set_copy`].
+    pub is_copy: bool,
     /// The last zxid at which a quorum had this tree's digest.
     confirmed: Option<Zxid>,
     /// The zxid at which a quorum had another digest. The tree may have no mismatch then: a
@@ -56,7 +60,27 @@ impl Backoff {
 }
 
 impl Dispute {
+    pub(crate) fn new(zookeeper_epoch: Option<u32>, is_copy: bool) -> Self {
+        Self { zookeeper_epoch, is_copy, ..Self::default() }
+    }
+
+    /// Returns whether the last digest of a run is from a ZooKeeper leader, or precedes one.
+    pub(crate) fn is_from_zookeeper(&self, run: MismatchRun) -> bool {
+        Some(run.last.epoch()) <= self.zookeeper_epoch
+    }
+
+    /// See [`crate::Peer::withholds_digests`].
+    #[inline]
+    pub(crate) fn withholds_digests(&self) -> bool {
+        self.unconfirmed_mismatch().is_some_and(|run| {
+            // ZooKeeper leaders occasionally send wrong digests.
+            let is_real = run.is_persistent || !self.is_from_zookeeper(run);
+            is_real && !run.is_excusable && !mutant!(LeaderClearsOwnMismatch)
+        })
+    }
+
     /// Returns the open run of mismatches, unless a quorum has confirmed the tree since.
+    #[inline]
     pub(crate) fn unconfirmed_mismatch(&self) -> Option<MismatchRun> {
         self.mismatch.filter(|run| Some(run.last) > self.confirmed)
     }

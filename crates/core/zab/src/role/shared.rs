@@ -123,7 +123,7 @@ impl Shared {
             bootstrap: None,
             voter_summary: VoterSummary::default(),
             has_diverged: durable.has_diverged,
-            dispute: Dispute::default(),
+            dispute: Dispute::new(durable.zookeeper_epoch, durable.is_copy),
             wants_diff: false,
             keeper_features: Features::NONE,
             failing_learners: FailingLearners::default(),
@@ -269,6 +269,13 @@ impl Shared {
         let zxid = self.history.last_committed();
         self.outputs.push_back(Output::ReadDigest { zxid });
         zxid
+    }
+
+    /// Records that a poll has confirmed this tree, which so becomes a witness if it was a copy.
+    pub(crate) fn confirm_copy(&mut self) {
+        if std::mem::take(&mut self.dispute.is_copy) {
+            self.outputs.push_back(Output::SaveConfirmation);
+        }
     }
 
     /// Emits a disk barrier. Returns its number, which [`crate::Input::Done`] will echo.

@@ -9,13 +9,20 @@ use oxkeeper_proto::Zxid;
 pub(crate) enum PollMessage {
     /// Follower to leader: my tree does not match the digests of the transactions.
     Request,
+    /// Follower to leader: my tree is an unconfirmed copy. A leader that would count copies does
+    /// not know this kind, and starts no poll.
+    CopyRequest,
     /// Leader to follower: report your digest after the commits that precede this packet.
     Query,
-    /// Follower to leader: the tree had this digest after that transaction.
-    Answer { zxid: Zxid, digest: u64 },
+    /// Follower to leader: the tree had this digest after that transaction. A follower that does
+    /// not say `is_copy` counts as a witness.
+    Answer { zxid: Zxid, digest: u64, is_copy: bool },
     /// Leader to follower: a quorum has confirmed the leader's digest at this zxid. `agrees` says
-    /// whether the follower had it, too.
-    Verdict { zxid: Zxid, agrees: bool },
+    /// whether the follower had it, too. Only a leader that says `knows_copies` confirms a copy.
+    Verdict { zxid: Zxid, agrees: bool, knows_copies: bool },
+    /// Leader to follower: the follower has begun or ceased to differ from the leader, whatever
+    /// the poll decides. Only the health checks depend on it.
+    Comparison { zxid: Zxid, agrees: bool },
 }
 
 impl PollMessage {
@@ -23,17 +30,28 @@ impl PollMessage {
     const QUERY: u8 = 2;
     const ANSWER: u8 = 3;
     const VERDICT: u8 = 4;
+    const COPY_REQUEST: u8 = 5;
+    const COMPARISON: u8 = 6;
 
     /// Reads a DIGEST packet; `None` if it is of an unknown kind.
     pub(crate) fn from_packet(packet: &Packet) -> Option<Self> {
         let zxid = packet.zxid;
+        let is_set = |rest: &[u8]| rest.first().is_some_and(|flag| *flag != 0);
         match packet.data.as_deref()?.split_first()? {
             (&Self::REQUEST, _) => Some(Self::Request),
+            (&Self::COPY_REQUEST, _) => Some(Self::CopyRequest),
             (&Self::QUERY, _) => Some(Self::Query),
             (&Self::ANSWER, rest) => {
-                Some(Self::Answer { zxid, digest: u64::from_be_bytes(*rest.first_chunk()?) })
+                let (digest, rest) = rest.split_first_chunk()?;
+                let digest = u64::from_be_bytes(*digest);
+                Some(Self::Answer { zxid, digest, is_copy: is_set(rest) })
             }
-            (&Self::VERDICT, rest) => Some(Self::Verdict { zxid, agrees: *rest.first()? != 0 }),
+            (&Self::VERDICT, [agrees, rest @ ..]) => {
+                Some(Self::Verdict { zxid, agrees: *agrees != 0, knows_copies: is_set(rest) })
+            }
+            (&Self::COMPARISON, [agrees, ..]) => {
+                Some(Self::Comparison { zxid, agrees: *agrees != 0 })
+            }
             _ => None,
         }
     }
@@ -41,11 +59,15 @@ impl PollMessage {
     pub(crate) fn to_packet(self) -> Packet {
         let (zxid, data) = match self {
             Self::Request => (Zxid(-1), vec![Self::REQUEST]),
+            Self::CopyRequest => (Zxid(-1), vec![Self::COPY_REQUEST]),
             Self::Query => (Zxid(-1), vec![Self::QUERY]),
-            Self::Answer { zxid, digest } => {
-                (zxid, [&[Self::ANSWER][..], &digest.to_be_bytes()].concat())
+            Self::Answer { zxid, digest, is_copy } => {
+                (zxid, [&[Self::ANSWER][..], &digest.to_be_bytes(), &[is_copy.into()]].concat())
             }
-            Self::Verdict { zxid, agrees } => (zxid, vec![Self::VERDICT, u8::from(agrees)]),
+            Self::Verdict { zxid, agrees, knows_copies } => {
+                (zxid, vec![Self::VERDICT, agrees.into(), knows_copies.into()])
+            }
+            Self::Comparison { zxid, agrees } => (zxid, vec![Self::COMPARISON, agrees.into()]),
         };
         Packet::with_data(PacketKind::DIGEST, zxid, data.into())
     }
@@ -55,21 +77,37 @@ impl PollMessage {
 mod tests {
     use super::*;
 
+    fn without_last_bytes(message: PollMessage, count: usize) -> Option<PollMessage> {
+        let mut packet = message.to_packet();
+        packet.data = packet.data.map(|data| data.slice(..data.len().saturating_sub(count)));
+        PollMessage::from_packet(&packet)
+    }
+
     #[test]
     fn messages_survive_encoding_and_truncated_ones_are_rejected() {
         let zxid = Zxid::new(2, 7);
         for message in [
             PollMessage::Request,
+            PollMessage::CopyRequest,
             PollMessage::Query,
-            PollMessage::Answer { zxid, digest: u64::MAX - 1 },
-            PollMessage::Verdict { zxid, agrees: true },
-            PollMessage::Verdict { zxid, agrees: false },
+            PollMessage::Comparison { zxid, agrees: true },
+            PollMessage::Answer { zxid, digest: u64::MAX - 1, is_copy: true },
+            PollMessage::Answer { zxid, digest: 1, is_copy: false },
+            PollMessage::Verdict { zxid, agrees: true, knows_copies: true },
+            PollMessage::Verdict { zxid, agrees: false, knows_copies: true },
         ] {
-            let mut packet = message.to_packet();
-            assert_eq!(PollMessage::from_packet(&packet), Some(message));
-
-            packet.data = packet.data.map(|data| data.slice(..data.len() - 1));
-            assert_eq!(PollMessage::from_packet(&packet), None);
+            assert_eq!(without_last_bytes(message, 0), Some(message));
+            assert_eq!(without_last_bytes(message, 2), None);
         }
+    }
+
+    #[test]
+    fn a_server_that_knows_no_copies_is_a_witness_and_confirms_none() {
+        let zxid = Zxid::new(2, 7);
+        let answer = |is_copy| PollMessage::Answer { zxid, digest: 1, is_copy };
+        let verdict = |knows_copies| PollMessage::Verdict { zxid, agrees: true, knows_copies };
+
+        assert_eq!(without_last_bytes(answer(true), 1), Some(answer(false)));
+        assert_eq!(without_last_bytes(verdict(true), 1), Some(verdict(false)));
     }
 }

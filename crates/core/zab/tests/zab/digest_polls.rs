@@ -1,7 +1,7 @@
 //! A quorum decides between members with different trees (`quorum-decides-digest`).
 
 use crate::cluster::{Cluster, TICK_MS};
-use oxkeeper_proto::{MismatchRange, MismatchRun};
+use oxkeeper_proto::{MismatchRange, MismatchRun, Zxid};
 use oxkeeper_zab::Role::{Following, Leading};
 use oxkeeper_zab::{Config, DurableState, Input, Member, Peer, PeerOptions, Sid};
 
@@ -149,4 +149,94 @@ fn an_outvoted_leader_serves_until_a_successor_is_reachable() {
     cluster.run(60_000);
     assert_eq!(cluster.roles(), [Leading, Following, Following]);
     assert_eq!(cluster.digests, [1; 3]);
+}
+
+#[test]
+fn an_unconfirmed_copy_decides_no_dispute() {
+    for (digests, copy) in [([9, 1, 9], 0), ([1, 9, 9], 2), ([1, 1, 9], 0)] {
+        let mut cluster = ensemble(3, None);
+        cluster.peers[copy].set_copy(true);
+        diverge(&mut cluster, &digests);
+        cluster.run(60_000);
+
+        assert_eq!(cluster.digests, digests);
+        assert_eq!(cluster.roles(), [Following, Following, Leading]);
+        assert!(cluster.peers[copy].is_copy());
+    }
+}
+
+#[test]
+fn copies_are_confirmed_by_all_voters_or_by_a_quorum_of_witnesses() {
+    for (voters, copies, absent, is_confirmed) in [
+        (2, &[0][..], None, true),
+        (3, &[0, 1, 2], None, true),
+        (3, &[2], None, true),
+        (3, &[1], Some(0), false),
+        (5, &[1], Some(0), true),
+        (5, &[1, 2], Some(0), false),
+    ] {
+        let members =
+            (1..=voters).map(|id| (Sid(id), Member::participant("localhost", 2888, 3888)));
+        let config = Config::majority(members.collect());
+        let peer = |id| {
+            let options = PeerOptions { tick_ms: TICK_MS, ..PeerOptions::new(Sid(id)) };
+            let is_copy = copies.contains(&(id as usize - 1));
+            Peer::member(options, config.clone(), DurableState { is_copy, ..Default::default() }, 0)
+        };
+        let mut cluster = Cluster::from_peers((1..=voters).map(peer).collect());
+        cluster.paused.extend(absent);
+        cluster.run(10_000);
+
+        for &copy in copies {
+            assert_eq!(cluster.peers[copy].is_copy(), !is_confirmed, "{voters} {copies:?}");
+        }
+        assert!(!disputes(&cluster).contains(&true), "{voters} {copies:?}");
+    }
+}
+
+#[test]
+fn a_leader_withholds_digests_until_a_quorum_confirms_its_tree() {
+    let mut cluster = ensemble(3, None);
+    cluster.paused.insert(0);
+    cluster.run(10_000);
+
+    cluster.digests = vec![1, 9, 1];
+    let last = cluster.peers[2].last_committed();
+    let range = MismatchRange { first: last, end: None };
+    let run = MismatchRun { range, last, is_excusable: false, is_persistent: false };
+    cluster.peers[2].handle(cluster.now_ms, Input::Mismatch(Some(run)));
+    cluster.run(10_000);
+    assert!(cluster.peers[2].withholds_digests());
+    assert_eq!(disputes(&cluster), [false, true, true]);
+
+    cluster.paused.clear();
+    cluster.run(10_000);
+    assert!(!cluster.peers[2].withholds_digests());
+    assert_eq!(cluster.digests, [1; 3]);
+    assert_eq!(disputes(&cluster), [false; 3]);
+}
+
+#[test]
+fn a_charset_or_a_short_mismatch_under_zookeeper_stops_no_digests() {
+    let members = (1..=3).map(|id| (Sid(id), Member::participant("localhost", 2888, 3888)));
+    let config = Config::majority(members.collect());
+
+    for (zookeeper_epoch, is_excusable, is_persistent, withholds) in [
+        (None, false, false, true),
+        (Some(3), false, false, true),
+        (Some(4), false, false, false),
+        (Some(4), false, true, true),
+        (Some(4), true, true, false),
+    ] {
+        let durable = DurableState { zookeeper_epoch, ..DurableState::default() };
+        let mut peer = Peer::member(PeerOptions::new(Sid(1)), config.clone(), durable, 0);
+        let last = Zxid::new(4, 2);
+        let range = MismatchRange { first: last, end: None };
+        peer.handle(
+            0,
+            Input::Mismatch(Some(MismatchRun { range, last, is_excusable, is_persistent })),
+        );
+
+        assert_eq!(peer.withholds_digests(), withholds, "{zookeeper_epoch:?} {is_persistent}");
+    }
 }

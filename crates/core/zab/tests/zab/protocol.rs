@@ -175,6 +175,7 @@ impl Server {
                 Output::Client(ClientEvent::Moved { session }) => format!("moved {}", session.0),
                 Output::Client(ClientEvent::Synced) => "synced".to_owned(),
                 Output::Client(ClientEvent::SyncDone { ticket }) => format!("sync {ticket} done"),
+                Output::SaveConfirmation => "save confirmation".to_owned(),
                 Output::SaveSessionKey(record) => format!("save key {:?}", record.phase),
                 Output::Client(ClientEvent::RangeWanted) => "range wanted".to_owned(),
                 Output::Client(ClientEvent::RetireSecretPasswords) => "retire passwords".to_owned(),

@@ -98,6 +98,8 @@ pub struct Facts {
     pub disk_errors: DiskErrors,
     /// The zxid of a digest mismatch in the data that this server has now.
     pub digest_mismatch: Option<Zxid>,
+    /// Whether that mismatch is still reported after a restart.
+    pub is_mismatch_recorded: bool,
     /// The last replacement of this server's data after a digest mismatch.
     pub replaced_data: Option<ReplacedData>,
     /// The connection limits that refuse clients.

@@ -229,7 +229,6 @@ impl Exec<'_> {
 
         let logs = unpoisoned(services.store.lock()).log_handoff();
         let replacements = &services.health.replacements;
-        let mismatch = replacements.mismatch().filter(|_| services.config.ensemble.is_none());
         HandoffState {
             version: handoff::VERSION,
             logs: logs.to_text(),
@@ -246,7 +245,7 @@ impl Exec<'_> {
             closed_count: 0,
             members: None,
             last_repair: corruption.map(|it| (it.message, it.since_ms)),
-            digest_mismatch: mismatch.map(|zxid| zxid.0),
+            digest_mismatch: replacements.mismatch().map(|it| it.zxid.0),
             replaced_data: replacements
                 .last()
                 .map(|it| (it.replaced_ms, it.mismatch.0, it.set_aside)),

@@ -71,23 +71,34 @@ impl EpochFiles {
         self.remove_initialize().map_err(|error| self.write_failed(names::EPOCH_RECORD, &error))
     }
 
-    /// Returns what [`EpochFiles::accept_mismatch`] has recorded.
-    pub fn accepted_mismatch(&self) -> Option<AcceptedMismatch> {
-        self.standalone_evidence().accepted_mismatch
-    }
-
-    /// Records that the operator has accepted a tree despite its digest. A snapshot of that tree
-    /// would not be enough: a start skips a snapshot that differs from the log.
+    /// Records that the operator has accepted a tree despite its digest, which ends the report of
+    /// any mismatch. A snapshot of that tree would not be enough: a start skips a snapshot that
+    /// differs from the log. `mismatch` is `None` if the log no longer shows one.
     ///
     /// # Errors
     /// When the record cannot be read or written.
-    pub fn accept_mismatch(&self, mismatch: AcceptedMismatch) -> Result<(), Corrupt> {
+    pub fn accept_mismatch(&self, mismatch: Option<AcceptedMismatch>) -> Result<(), Corrupt> {
+        self.change_standalone(|record| {
+            record.accepted_mismatch = mismatch.or(record.accepted_mismatch);
+            record.reported_mismatch = None;
+        })
+    }
+
+    /// Records a mismatch that the next transaction would hide, unless there is an earlier one.
+    ///
+    /// # Errors
+    /// When the record cannot be read or written.
+    pub fn report_mismatch(&self, first: Zxid) -> Result<(), Corrupt> {
+        self.change_standalone(|record| _ = record.reported_mismatch.get_or_insert(first))
+    }
+
+    fn change_standalone(&self, change: impl FnOnce(&mut EpochRecord)) -> Result<(), Corrupt> {
         let _changing = self.lock();
         let write_failed = |error| self.write_failed(names::EPOCH_RECORD, &error);
 
         let mut record = self.record_or_files().map_err(write_failed)?;
         record.mark_standalone();
-        record.accepted_mismatch = Some(mismatch);
+        change(&mut record);
         self.update_record(&record).map_err(write_failed)
     }
 
@@ -118,8 +129,8 @@ impl EpochFiles {
         }
     }
 
-    /// Returns the record with which the files are compared. It is never written.
-    fn standalone_evidence(&self) -> EpochRecord {
+    /// Returns the record with which the files are compared, or an empty one. It is never written.
+    pub fn standalone_evidence(&self) -> EpochRecord {
         match self.read_record() {
             Stored::Valid(record) => record,
             Stored::Missing | Stored::Corrupt | Stored::Unreadable(_) => EpochRecord::default(),

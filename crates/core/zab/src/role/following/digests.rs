@@ -20,9 +20,25 @@ pub(super) struct PollState {
     has_requested: bool,
     /// The zxid of the digest that is being read for the leader.
     asked: Option<Zxid>,
+    /// The zxid since which the polls show that this tree differs from the leader's.
+    differs_since: Option<Zxid>,
 }
 
 impl Following {
+    /// Returns the zxid since which the polls show that this tree differs from the leader's.
+    pub(crate) fn differs_since(&self) -> Option<Zxid> {
+        self.poll.differs_since
+    }
+
+    /// Asks for the poll that can confirm a copy. Call it when the learner begins to serve.
+    pub(super) fn request_confirmation(&self, shared: &mut Shared) {
+        let can_be_polled =
+            self.is_upstream_oxkeeper && !self.is_observer && shared.options.digest_enabled;
+        if shared.dispute.is_copy && can_be_polled {
+            self.send(shared, PollMessage::CopyRequest.to_packet());
+        }
+    }
+
     /// Acts on a disputed tree, if the learner serves.
     ///
     /// # Errors
@@ -65,16 +81,19 @@ impl Following {
     ) -> Result<(), RoleEnd> {
         match PollMessage::from_packet(packet) {
             Some(PollMessage::Query) => self.poll.asked = Some(shared.read_digest()),
-            Some(PollMessage::Verdict { zxid, agrees: true }) => {
+            Some(PollMessage::Verdict { zxid, agrees: true, knows_copies }) => {
                 if shared.dispute.is_open() {
                     info!("A quorum confirmed this server's digest at zxid {zxid}");
                 }
                 shared.dispute.record_confirmed(zxid);
+                if knows_copies {
+                    shared.confirm_copy();
+                }
                 self.poll.has_requested = false;
                 // A later transaction may have mismatched since.
                 return self.check_dispute(shared);
             }
-            Some(PollMessage::Verdict { zxid, agrees: false }) => {
+            Some(PollMessage::Verdict { zxid, agrees: false, .. }) => {
                 shared.dispute.record_outvoted(zxid);
                 if shared.dispute.plan_repair(now_ms, self.epoch) {
                     warn!(
@@ -85,7 +104,11 @@ impl Following {
                     return Err(RoleEnd::TreeDiverged);
                 }
             }
-            Some(PollMessage::Request | PollMessage::Answer { .. }) | None => {}
+            Some(PollMessage::Comparison { zxid, agrees }) => {
+                self.poll.differs_since = (!agrees).then_some(zxid);
+            }
+            Some(PollMessage::Request | PollMessage::CopyRequest | PollMessage::Answer { .. })
+            | None => {}
         }
         Ok(())
     }
@@ -101,7 +124,8 @@ impl Following {
         if self.stage == (Stage::Verifying { zxid }) {
             self.finish_verification(now_ms, shared);
         } else if self.poll.asked.take_if(|asked| *asked == zxid).is_some() {
-            self.send(shared, PollMessage::Answer { zxid, digest }.to_packet());
+            let is_copy = shared.dispute.is_copy;
+            self.send(shared, PollMessage::Answer { zxid, digest, is_copy }.to_packet());
         }
     }
 

@@ -148,6 +148,9 @@ impl Following {
         self.wants_snapshot |= shared.dispute.is_repair_due(self.epoch);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_oxkeeper = info.is_some();
+        if !self.is_upstream_oxkeeper {
+            shared.dispute.zookeeper_epoch = Some(packet.zxid.epoch());
+        }
         let upstream_features = info.map(|info| info.keeper_features).unwrap_or_default();
         shared.keeper_features = upstream_features & shared.options.keeper_features;
         self.was_upstream_member =

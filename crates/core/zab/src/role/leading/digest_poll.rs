@@ -4,6 +4,9 @@
 //! of their trees at the same zxid. If a quorum has the leader's digest, each follower learns
 //! whether it has to take a snapshot. If a quorum has another digest, one of its members becomes
 //! the leader. Otherwise nothing changes, and the poll is repeated with the PINGs.
+//!
+//! Only *witnesses* count for a quorum. A voter whose tree is a copy of a leader's becomes one once
+//! a poll has confirmed that tree (`copy-is-no-witness`).
 
 use super::Leading;
 use crate::config::quorum::Sid;
@@ -35,6 +38,8 @@ struct Poll {
     awaited: BTreeSet<LinkId>,
     /// The answers, including the leader's.
     digests: BTreeMap<Sid, u64>,
+    /// The servers that have answered as unconfirmed copies.
+    copies: BTreeSet<Sid>,
     /// The answers that have not got a verdict.
     unjudged: BTreeMap<LinkId, u64>,
     result: PollResult,
@@ -48,6 +53,34 @@ enum PollResult {
     Confirmed,
     /// A quorum has this other digest.
     Outvoted(u64),
+}
+
+impl Poll {
+    fn add_answer(&mut self, sid: Sid, digest: u64, is_copy: bool) {
+        self.digests.insert(sid, digest);
+        if is_copy && !mutant!(CopyIsWitness) {
+            self.copies.insert(sid);
+        }
+    }
+
+    /// Returns the result of the answers. Quorums intersect, so at most one digest has a quorum. An
+    /// oracle does not count: it knows nothing about trees.
+    fn count(&self, shared: &Shared, own: u64) -> PollResult {
+        let has_digest = |sid: Sid, digest: u64| self.digests.get(&sid) == Some(&digest);
+        let has_quorum = |digest: &u64| {
+            shared.is_quorum(|sid| has_digest(sid, *digest) && !self.copies.contains(&sid))
+        };
+
+        // If all voters agree, there is no other tree that a copy could outvote.
+        let mut voters = shared.config.voters().chain(shared.last_seen().voters());
+        let is_unanimous = voters.all(|sid| has_digest(sid, own));
+        if is_unanimous || has_quorum(&own) || mutant!(ReplacedWithoutQuorum) {
+            return PollResult::Confirmed;
+        }
+
+        let other = self.digests.values().copied().find(has_quorum);
+        other.map_or(PollResult::Undecided, PollResult::Outvoted)
+    }
 }
 
 impl DigestPolls {
@@ -72,7 +105,7 @@ impl Leading {
         (!followers.is_empty()).then_some(DigestDispute { zxid, is_excusable: false, followers })
     }
 
-    /// Begins a poll if some tree is disputed, and the last poll is complete.
+    /// Begins a poll if some tree is disputed or unconfirmed, and the last poll is complete.
     pub(super) fn poll_digests(&mut self, shared: &mut Shared) {
         let learners = &self.learners;
         let DigestPolls { is_requested, last, differing } = &mut self.polls;
@@ -85,6 +118,7 @@ impl Leading {
         });
         let is_needed = *is_requested
             || shared.dispute.is_open()
+            || shared.dispute.is_copy
             || !differing.is_empty()
             || last.as_ref().is_some_and(|poll| poll.result != PollResult::Confirmed);
         let is_possible =
@@ -112,18 +146,18 @@ impl Leading {
     ) {
         let Learner { link, sid, .. } = self.learners[index];
         match PollMessage::from_packet(packet) {
-            Some(PollMessage::Request) => {
+            Some(PollMessage::Request | PollMessage::CopyRequest) => {
                 self.polls.is_requested = true;
                 self.poll_digests(shared);
             }
-            Some(PollMessage::Answer { zxid, digest }) => {
+            Some(PollMessage::Answer { zxid, digest, is_copy }) => {
                 let Some(poll) = &mut self.polls.last else { return };
                 if !poll.awaited.remove(&link) {
                     return;
                 }
 
                 if poll.zxid == zxid {
-                    poll.digests.insert(sid, digest);
+                    poll.add_answer(sid, digest, is_copy);
                     poll.unjudged.insert(link, digest);
                     self.count_digests(now_ms, shared);
                 } else {
@@ -131,7 +165,10 @@ impl Leading {
                     self.polls.is_requested = true;
                 }
             }
-            Some(PollMessage::Query | PollMessage::Verdict { .. }) | None => {}
+            Some(
+                PollMessage::Query | PollMessage::Verdict { .. } | PollMessage::Comparison { .. },
+            )
+            | None => {}
         }
     }
 
@@ -144,7 +181,7 @@ impl Leading {
         digest: u64,
     ) {
         if let Some(poll) = self.polls.last.as_mut().filter(|poll| poll.zxid == zxid) {
-            poll.digests.insert(shared.me(), digest);
+            poll.add_answer(shared.me(), digest, shared.dispute.is_copy);
             self.count_digests(now_ms, shared);
         }
     }
@@ -155,26 +192,29 @@ impl Leading {
         let Some(&own) = poll.digests.get(&shared.me()) else { return };
         let zxid = poll.zxid;
 
-        for (link, digest) in &poll.unjudged {
-            if *digest == own {
-                differing.remove(link);
-            } else {
-                differing.insert(*link);
+        // A follower has no mismatch of its own while the leader withholds its digests.
+        for (&link, &digest) in &poll.unjudged {
+            let agrees = digest == own;
+            let has_changed = if agrees { differing.remove(&link) } else { differing.insert(link) };
+            if has_changed && self.learners.find(link).is_some() {
+                shared.send(link, PollMessage::Comparison { zxid, agrees }.to_packet());
             }
         }
 
         let before = poll.result;
-        poll.result = count(shared, &poll.digests, own);
+        poll.result = poll.count(shared, own);
         match poll.result {
             PollResult::Confirmed => {
                 if shared.dispute.is_open() {
                     info!("A quorum confirmed this server's digest at zxid {zxid}");
                 }
                 shared.dispute.record_confirmed(zxid);
+                shared.confirm_copy();
 
                 for (link, digest) in std::mem::take(&mut poll.unjudged) {
                     if self.learners.find(link).is_some() {
-                        let verdict = PollMessage::Verdict { zxid, agrees: digest == own };
+                        let agrees = digest == own;
+                        let verdict = PollMessage::Verdict { zxid, agrees, knows_copies: true };
                         shared.send(link, verdict.to_packet());
                     }
                 }
@@ -208,14 +248,4 @@ impl Leading {
 /// Returns whether a learner takes part in polls. The others count for neither side.
 fn is_polled(learner: &Learner) -> bool {
     learner.stage == Stage::Serving && learner.supports_digest_polls && !learner.is_observer
-}
-
-/// Returns the result of these answers. Quorums intersect, so at most one digest has a quorum. An
-/// oracle does not count: it knows nothing about trees.
-fn count(shared: &Shared, digests: &BTreeMap<Sid, u64>, own: u64) -> PollResult {
-    let has_quorum = |digest: &u64| shared.is_quorum(|sid| digests.get(&sid) == Some(digest));
-    if has_quorum(&own) || mutant!(ReplacedWithoutQuorum) {
-        return PollResult::Confirmed;
-    }
-    digests.values().copied().find(has_quorum).map_or(PollResult::Undecided, PollResult::Outvoted)
 }

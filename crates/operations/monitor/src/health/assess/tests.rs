@@ -42,6 +42,7 @@ pub(super) fn standalone_facts() -> Facts {
         file_corruption: None,
         directory_problem: None,
         digest_mismatch: None,
+        is_mismatch_recorded: false,
         replaced_data: None,
         disk_errors: disk_errors::DiskErrors::default(),
         connection_limits: Vec::new(),
