@@ -11,7 +11,7 @@ use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk};
-use oxkeeper_testkit::wait_for;
+use oxkeeper_testkit::{wait_for, wait_until};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 
 use crate::ensemble::Ensemble;
@@ -195,24 +195,87 @@ fn a_copy_of_the_wrong_leader_outvotes_no_intact_member_also_after_a_restart() {
     assert!(!has_replaced_data(&ensemble, 2));
 }
 
+/// Returns stopped members with a lock, whose owner on these servers is a session that is gone.
+fn stopped_with_orphan(ids: &[usize]) -> Ensemble {
+    let ensemble = stopped_after_create(CreateMode::EPHEMERAL);
+    for &id in ids {
+        falsify(&Directories::single(ensemble.home(id)), |tree| {
+            let path = Some(PATH.into());
+            apply(tree, Txn::Delete(DeleteTxn { path: path.clone() }));
+            apply(tree, Txn::Create(CreateTxn { path, ephemeral: true, ..CreateTxn::default() }));
+        });
+    }
+    ensemble
+}
+
+fn wait_until_deleted(ensemble: &Ensemble, id: usize) {
+    let client = ensemble.connect(id);
+    wait_until("the deletion", || client.exists(PATH, false).unwrap().is_none());
+}
+
+#[test]
+fn members_delete_a_shared_orphan_at_one_zxid() {
+    let mut ensemble = stopped_with_orphan(&[1, 2, 3]);
+    for id in 1..=3 {
+        ensemble.spawn(id);
+    }
+
+    let roots = [1, 2, 3].map(|id| {
+        wait_until_deleted(&ensemble, id);
+        ensemble.connect(id).exists("/", false).unwrap().unwrap().pzxid
+    });
+    assert_eq!(roots, [roots[0]; 3]);
+    assert!((1..=3).all(|id| !has_replaced_data(&ensemble, id)));
+}
+
 #[test]
 fn a_leaders_orphan_does_not_cost_a_live_session_its_znode() {
-    let mut ensemble = stopped_after_create(CreateMode::EPHEMERAL);
-    falsify(&Directories::single(ensemble.home(3)), |tree| {
-        let path = Some(PATH.into());
-        apply(tree, Txn::Delete(DeleteTxn { path: path.clone() }));
-        apply(tree, Txn::Create(CreateTxn { path, ephemeral: true, ..CreateTxn::default() }));
-    });
-
+    let mut ensemble = stopped_with_orphan(&[3]);
     ensemble.spawn(2);
     ensemble.spawn(3);
-    ensemble.expect(3, "srvr", "Mode: leader");
-    assert!(ensemble.connect(3).get(PATH, false).is_err());
-    assert_eq!(value(&ensemble, 2), RIGHT);
+    ensemble.create(3, "/written");
+    ensemble.expect(3, "hlth", "differs from that of server 2");
+    assert!(ensemble.connect(3).exists(PATH, false).unwrap().is_some());
 
-    ensemble.spawn(1);
-    wait_for("the repair", || has_replaced_data(&ensemble, 3).then_some(()));
-    for id in 1..=3 {
-        assert_eq!(value(&ensemble, id), RIGHT, "server {id}");
+    // Like ZooKeeper, the follower now answers no poll, so the leader closes the orphan's session.
+    ensemble.kill(2);
+    ensemble.spawn_with(2, &["-Dzookeeper.digest.enabled=false"]);
+    ensemble.expect(3, "srvr", "Mode: leader");
+    wait_until_deleted(&ensemble, 3);
+    assert_eq!(value(&ensemble, 2), RIGHT);
+}
+
+#[test]
+fn a_member_that_has_lost_a_live_session_is_repaired_and_does_not_close_it() {
+    for wrong in [2, 3] {
+        let mut ensemble = stopped_after_create(CreateMode::EPHEMERAL);
+        falsify(&Directories::single(ensemble.home(wrong)), |tree| {
+            // Closing the session and creating its znode again leaves it without the session.
+            let before = tree.get(PATH).unwrap().stat();
+            let header = TxnHeader {
+                client_id: before.ephemeral_owner,
+                zxid: before.czxid,
+                time: before.ctime,
+                ..TxnHeader::default()
+            };
+            let create = CreateTxn {
+                path: Some(PATH.into()),
+                data: Some(RIGHT),
+                ephemeral: true,
+                ..CreateTxn::default()
+            };
+            for txn in [Txn::CloseSession(None), Txn::Create(create)] {
+                tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
+            }
+        });
+
+        ensemble.spawn(2);
+        ensemble.spawn(3);
+        ensemble.expect(wrong, "hlth", "digest mismatch at zxid");
+        ensemble.spawn(1);
+        wait_until("the repair", || has_replaced_data(&ensemble, wrong));
+        for id in 1..=3 {
+            assert_eq!(value(&ensemble, id), RIGHT, "server {id}");
+        }
     }
 }

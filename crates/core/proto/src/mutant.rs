@@ -246,8 +246,8 @@ pub enum Mutant {
     LeaderClearsOwnMismatch,
     /// A voter that has copied its leader's tree counts for that tree in a poll.
     CopyIsWitness,
-    /// The closeSession for orphaned ephemeral znodes lists the leader's paths.
-    OrphanPathsListed,
+    /// A leader deletes its orphaned ephemeral znodes without a poll, and lists their paths.
+    OrphansClosedAtOnce,
     /// Clients get the derived password before a quorum has stored that protection is off.
     ReleasedBeforeQuorum,
     /// Protection resumes in the range that it had before.
@@ -341,7 +341,7 @@ impl Mutant {
         (Self::ObserverIgnoresMismatch, "quorum-decides-digest, an observer"),
         (Self::LeaderClearsOwnMismatch, "leader-keeps-its-mismatch"),
         (Self::CopyIsWitness, "copy-is-no-witness"),
-        (Self::OrphanPathsListed, "orphans-are-logged"),
+        (Self::OrphansClosedAtOnce, "orphans-are-logged"),
         (Self::ReleasedBeforeQuorum, "password-keeps-session, an unconfirmed closure"),
         (Self::RangeReopened, "password-keeps-session, a new range"),
         (Self::ReportedKeyIgnored, "password-keeps-session, an outdated leader"),

@@ -123,7 +123,7 @@ pub struct OpenOptions {
     /// Whether the server is an ensemble member. It can then get new data from a leader, so
     /// [`History::corrupt_snapshot`] does not stop it from starting.
     pub is_member: bool,
-    /// The id of a member whose ensemble has other voters, which can decide whether its tree is
+    /// The id of a voter whose ensemble has other voters, which can decide whether its tree is
     /// right. See [`standing::StartupFindings::is_written_by_zookeeper`].
     pub id_among_voters: Option<i64>,
 }

@@ -352,13 +352,19 @@ impl Tree {
         })
     }
 
-    /// Returns the owners of ephemeral nodes that are not known sessions. A server deletes their
-    /// nodes after loading.
+    /// Returns the owners of ephemeral nodes that are not known sessions.
     pub fn orphaned_owners(&self) -> Vec<SessionId> {
         self.ephemeral_owners()
             .map(|(session, _)| session)
             .filter(|s| !self.sessions.contains_key(&s.0))
             .collect()
+    }
+
+    /// Returns the digest that members compare in a poll. It also covers the orphaned owners, so
+    /// that a tree differs if it has lost a session with ephemeral nodes.
+    pub fn poll_digest(&self) -> u64 {
+        let owners = self.orphaned_owners().into_iter();
+        owners.fold(self.digest(), |sum, owner| sum.wrapping_add(owner.0.cast_unsigned()))
     }
 
     /// Returns the number of a node's descendants.

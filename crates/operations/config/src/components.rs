@@ -51,7 +51,7 @@ impl ServerConfig {
             id_among_voters: self
                 .ensemble
                 .as_ref()
-                .filter(|it| it.config.voters().any(|voter| voter != it.my_id))
+                .filter(|it| it.config.is_voter(it.my_id) && it.config.voters().count() > 1)
                 .map(|it| it.my_id.0),
         }
     }

@@ -89,12 +89,16 @@ impl Cluster {
 
         self.wait(dispute, "no leader after the restart", Self::all_running_serve)?;
         if random.one_in(2) {
-            let to = Some(sid_of(dispute.wrong));
-            let transfer = Input::TransferLeadership { departure: AfterTransfer::Follow, to };
-            self.deliver_inputs(dispute.wrong, vec![transfer]);
-            self.run_checked(dispute, 1000, INTERVAL_MS)?;
+            self.let_wrong_member_lead(dispute)?;
         }
         Ok(())
+    }
+
+    fn let_wrong_member_lead(&mut self, dispute: &Dispute) -> Result<(), Aborted> {
+        let to = Some(sid_of(dispute.wrong));
+        let transfer = Input::TransferLeadership { departure: AfterTransfer::Follow, to };
+        self.deliver_inputs(dispute.wrong, vec![transfer]);
+        self.run_checked(dispute, 1000, INTERVAL_MS)
     }
 
     /// Rolls the files of one member back to an older history with a wrong tree.
@@ -150,6 +154,9 @@ impl Cluster {
             assert_eq!(standing, Standing::Whole, "seed {seed}: mismatch-survives-restart: {host}");
 
             self.wait(dispute, "no leader after a restart", Self::all_running_serve)?;
+            if random.one_in(2) {
+                self.let_wrong_member_lead(dispute)?;
+            }
             self.write(dispute)?;
         }
 

@@ -447,7 +447,9 @@ impl PendingReload {
             log!(level, "{line}");
         }
 
-        if let Some(zxid) = handoff_state.digest_mismatch {
+        // The file `initialize` accepts a mismatch at a reload too.
+        let findings = unpoisoned(server.dispatcher.services.store.lock()).startup_findings();
+        if let Some(zxid) = handoff_state.digest_mismatch.filter(|_| !findings.is_initialized) {
             let mismatch =
                 oxkeeper_ledger::StandaloneMismatch { zxid: Zxid(zxid), is_recorded: false };
             health.replacements.record_mismatch(mismatch);

@@ -38,6 +38,13 @@ impl Core {
         }
     }
 
+    /// Tells the peer if the tree has ephemeral znodes whose session no longer exists.
+    pub(super) fn report_orphans(&mut self, tree: &Tree) {
+        if !tree.orphaned_owners().is_empty() {
+            self.zab.report_orphans();
+        }
+    }
+
     /// Returns how to record the mismatches of the transactions that `tree` has applied.
     pub fn mismatch_update(&self, tree: &Tree) -> MismatchUpdate {
         if !self.zab.records_mismatches() || mutant!(MismatchNotRecorded) {

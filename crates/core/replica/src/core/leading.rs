@@ -73,7 +73,7 @@ impl Core {
         self.resolve_in_flight();
         self.lead(now, tree);
         self.resume(now, tree);
-        self.close_orphaned_sessions(now, tree);
+        self.report_orphans(tree);
         for request in waiting {
             self.learner_request(now, tree, request);
         }
@@ -82,7 +82,12 @@ impl Core {
     /// Deletes the ephemeral znodes whose session no longer exists, through the log, so that all
     /// members do it at one zxid (`orphans-are-logged`). The tracker never learns of these
     /// sessions, so no client can resume them.
-    fn close_orphaned_sessions(&mut self, now: Now, tree: &Tree) {
+    pub(super) fn close_orphaned_sessions(&mut self, now: Now, tree: &Tree) {
+        // The next leader deletes them instead.
+        if self.role.leader().is_none() || self.zab.is_draining() || self.is_disk_full() {
+            return;
+        }
+
         for session in tree.orphaned_owners() {
             warn!("Deleting orphaned ephemeral znodes: session {session} no longer exists");
             let (preparer, next) = self.next_txn(now, session, 0);

@@ -247,7 +247,7 @@ impl Preparer {
     /// Returns the closeSession for ephemeral znodes whose session no longer exists. It lists no
     /// paths, because on other members they may belong to live sessions (`orphans-are-logged`).
     pub(super) fn close_orphaned_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
-        if mutant!(OrphanPathsListed) {
+        if mutant!(OrphansClosedAtOnce) {
             return self.close_session(next, tree);
         }
 

@@ -86,6 +86,7 @@ impl Core {
                 // The DIFF may have replayed a reconfiguration that an edited list has replaced.
                 self.set_config_node(now);
                 self.become_learner(now, tree);
+                self.report_orphans(tree);
             }
         }
     }
@@ -139,6 +140,7 @@ impl Core {
                 let sessions = tree.sessions().map(|(session, _)| session);
                 self.zab.open_session_range(now.mono_ms, sessions)
             }
+            ClientEvent::CloseOrphans => self.close_orphaned_sessions(now, tree),
             ClientEvent::RetireSecretPasswords => self.retire_secret_passwords(tree),
         }
     }

@@ -304,7 +304,7 @@ pub fn apply(
                 };
                 fronts.push(connection.front, item);
             }
-            Outcome::ReadDigest { zxid } => result.digest = Some((zxid, tree.digest())),
+            Outcome::ReadDigest { zxid } => result.digest = Some((zxid, tree.poll_digest())),
             Outcome::AdmitWaiting => fronts.push_to_all(|| Item::AdmitWaiting),
             Outcome::Config { version, ref text, time_ms } => {
                 tree.set_config_node_if_newer(text, version, time_ms, &mut fronts)

@@ -872,7 +872,7 @@ fn the_wait_for_another_list_ends_with_a_counted_vote_of_its_voter() {
     let mut election = looking(1, CANDIDATE);
     election.notification(1010, Sid(3), with_list_of(5, notification(Following, 5, 0, 1, 1)));
     election.notification(1010, Sid(2), notification(Looking, 2, CANDIDATE.zxid, 4, 1));
-    let obstacle = crate::Obstacle::OtherList { voter: Sid(3), leader: Sid(5) };
+    let obstacle = crate::interface::waiting::Obstacle::OtherList { voter: Sid(3), leader: Sid(5) };
     assert_eq!(election.obstacle(), Some(obstacle));
 
     // Server 2 has not heard server 3, and server 3 restarts in an earlier round.

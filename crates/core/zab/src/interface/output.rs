@@ -247,6 +247,9 @@ pub enum ClientEvent {
     Synced,
     /// Leader: the session key depends on the sessions in the tree; call [`crate::Peer::open_session_range`].
     RangeWanted,
+    /// Leader: close the sessions of the orphaned ephemeral znodes; see
+    /// [`crate::Peer::report_orphans`].
+    CloseOrphans,
     /// Close the connections whose clients hold a secret password, so that they get the derived one.
     RetireSecretPasswords,
     /// Leader: the answer to [`crate::SyncOrigin::Local`].

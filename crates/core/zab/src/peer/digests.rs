@@ -29,6 +29,17 @@ impl Peer {
         self.shared.dispute.is_copy = is_copy;
     }
 
+    /// Reports that the tree has orphaned ephemeral znodes, when this server begins to serve. Their
+    /// sessions may be alive on the other voters, so a poll compares the trees. A leader then gets
+    /// [`crate::ClientEvent::CloseOrphans`] unless a voter differs (`orphans-are-logged`).
+    pub fn report_orphans(&mut self) {
+        match &mut self.state {
+            State::Leading(leading) => leading.report_orphans(&mut self.shared),
+            State::Following(following) => following.request_confirmation(&mut self.shared),
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => {}
+        }
+    }
+
     /// Returns whether the tree is a copy that no poll has confirmed.
     pub fn is_copy(&self) -> bool {
         self.shared.dispute.is_copy

@@ -47,9 +47,9 @@ impl SessionKeyState {
     pub(crate) fn set_record(&mut self, record: KeyRecord, outputs: &mut VecDeque<Output>) {
         if self.record.is_some_and(|own| own.conflicts_with(&record)) {
             warn!(
-                "Replacing the session key in oxkeeper.key with another ensemble's key, which the \
-                 leader has chosen. Sessions of the replaced key accept any password until they \
-                 end. Check that no member's directory has files of another ensemble"
+                "Replacing the session key in oxkeeper.key with a different one, which the leader \
+                 has chosen. One of the two is left over from another ensemble. Any sessions of \
+                 the replaced key accept every password until they end"
             );
         }
         if self.record != Some(record) {

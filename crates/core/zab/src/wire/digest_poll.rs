@@ -9,9 +9,9 @@ use oxkeeper_proto::Zxid;
 pub(crate) enum PollMessage {
     /// Follower to leader: my tree does not match the digests of the transactions.
     Request,
-    /// Follower to leader: my tree is an unconfirmed copy. A leader that would count copies does
-    /// not know this kind, and starts no poll.
-    CopyRequest,
+    /// Follower to leader: my tree is an unconfirmed copy, or has orphaned ephemeral znodes. A
+    /// leader that would count copies does not know this kind, and starts no poll.
+    ConfirmationRequest,
     /// Leader to follower: report your digest after the commits that precede this packet.
     Query,
     /// Follower to leader: the tree had this digest after that transaction. A follower that does
@@ -30,7 +30,7 @@ impl PollMessage {
     const QUERY: u8 = 2;
     const ANSWER: u8 = 3;
     const VERDICT: u8 = 4;
-    const COPY_REQUEST: u8 = 5;
+    const CONFIRMATION_REQUEST: u8 = 5;
     const COMPARISON: u8 = 6;
 
     /// Reads a DIGEST packet; `None` if it is of an unknown kind.
@@ -39,7 +39,7 @@ impl PollMessage {
         let is_set = |rest: &[u8]| rest.first().is_some_and(|flag| *flag != 0);
         match packet.data.as_deref()?.split_first()? {
             (&Self::REQUEST, _) => Some(Self::Request),
-            (&Self::COPY_REQUEST, _) => Some(Self::CopyRequest),
+            (&Self::CONFIRMATION_REQUEST, _) => Some(Self::ConfirmationRequest),
             (&Self::QUERY, _) => Some(Self::Query),
             (&Self::ANSWER, rest) => {
                 let (digest, rest) = rest.split_first_chunk()?;
@@ -59,7 +59,7 @@ impl PollMessage {
     pub(crate) fn to_packet(self) -> Packet {
         let (zxid, data) = match self {
             Self::Request => (Zxid(-1), vec![Self::REQUEST]),
-            Self::CopyRequest => (Zxid(-1), vec![Self::COPY_REQUEST]),
+            Self::ConfirmationRequest => (Zxid(-1), vec![Self::CONFIRMATION_REQUEST]),
             Self::Query => (Zxid(-1), vec![Self::QUERY]),
             Self::Answer { zxid, digest, is_copy } => {
                 (zxid, [&[Self::ANSWER][..], &digest.to_be_bytes(), &[is_copy.into()]].concat())
@@ -88,7 +88,7 @@ mod tests {
         let zxid = Zxid::new(2, 7);
         for message in [
             PollMessage::Request,
-            PollMessage::CopyRequest,
+            PollMessage::ConfirmationRequest,
             PollMessage::Query,
             PollMessage::Comparison { zxid, agrees: true },
             PollMessage::Answer { zxid, digest: u64::MAX - 1, is_copy: true },

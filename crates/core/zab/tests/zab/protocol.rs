@@ -178,6 +178,7 @@ impl Server {
                 Output::SaveConfirmation => "save confirmation".to_owned(),
                 Output::SaveSessionKey(record) => format!("save key {:?}", record.phase),
                 Output::Client(ClientEvent::RangeWanted) => "range wanted".to_owned(),
+                Output::Client(ClientEvent::CloseOrphans) => "close orphans".to_owned(),
                 Output::Client(ClientEvent::RetireSecretPasswords) => "retire passwords".to_owned(),
             });
         }

@@ -265,7 +265,9 @@ impl Following {
                 }
                 let flags = LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default();
                 self.handle_up_to_date(now_ms, shared, flags);
-                self.request_confirmation(shared);
+                if shared.dispute.is_copy {
+                    self.request_confirmation(shared);
+                }
                 self.check_dispute(shared)
             }
             PacketKind::UPTODATE | PacketKind::NEWLEADER => Err(ProtocolError::OutOfOrder.into()),

@@ -30,12 +30,12 @@ impl Following {
         self.poll.differs_since
     }
 
-    /// Asks for the poll that can confirm a copy. Call it when the learner begins to serve.
-    pub(super) fn request_confirmation(&self, shared: &mut Shared) {
+    /// Asks for a poll although no digest has differed.
+    pub(crate) fn request_confirmation(&self, shared: &mut Shared) {
         let can_be_polled =
             self.is_upstream_oxkeeper && !self.is_observer && shared.options.digest_enabled;
-        if shared.dispute.is_copy && can_be_polled {
-            self.send(shared, PollMessage::CopyRequest.to_packet());
+        if self.is_serving() && can_be_polled {
+            self.send(shared, PollMessage::ConfirmationRequest.to_packet());
         }
     }
 
@@ -107,7 +107,11 @@ impl Following {
             Some(PollMessage::Comparison { zxid, agrees }) => {
                 self.poll.differs_since = (!agrees).then_some(zxid);
             }
-            Some(PollMessage::Request | PollMessage::CopyRequest | PollMessage::Answer { .. })
+            Some(
+                PollMessage::Request
+                | PollMessage::ConfirmationRequest
+                | PollMessage::Answer { .. },
+            )
             | None => {}
         }
         Ok(())

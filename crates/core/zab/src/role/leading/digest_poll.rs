@@ -11,6 +11,7 @@
 use super::Leading;
 use crate::config::quorum::Sid;
 use crate::interface::input::{AfterTransfer, LinkId};
+use crate::interface::output::{ClientEvent, Output};
 use crate::interface::views::DigestDispute;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
@@ -25,6 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct DigestPolls {
     /// Whether a follower has requested a poll since the last one began.
     is_requested: bool,
+    /// Whether the leader's tree has orphaned ephemeral znodes, which wait for a poll.
+    has_orphans: bool,
     last: Option<Poll>,
     /// The followers whose last answer differed from the leader's digest. This outlasts a poll, so
     /// that health does not flicker while the next one is unanswered.
@@ -105,10 +108,20 @@ impl Leading {
         (!followers.is_empty()).then_some(DigestDispute { zxid, is_excusable: false, followers })
     }
 
+    /// See [`crate::Peer::report_orphans`].
+    pub(crate) fn report_orphans(&mut self, shared: &mut Shared) {
+        if shared.options.digest_enabled && !mutant!(OrphansClosedAtOnce) {
+            self.polls.has_orphans = true;
+            self.poll_digests(shared);
+        } else {
+            shared.outputs.push_back(Output::Client(ClientEvent::CloseOrphans));
+        }
+    }
+
     /// Begins a poll if some tree is disputed or unconfirmed, and the last poll is complete.
     pub(super) fn poll_digests(&mut self, shared: &mut Shared) {
         let learners = &self.learners;
-        let DigestPolls { is_requested, last, differing } = &mut self.polls;
+        let DigestPolls { is_requested, has_orphans, last, differing } = &mut self.polls;
         let is_connected = |link: &LinkId| learners.find(*link).is_some();
         differing.retain(is_connected);
 
@@ -117,6 +130,7 @@ impl Leading {
             !poll.digests.contains_key(&shared.me()) || poll.awaited.iter().any(is_connected)
         });
         let is_needed = *is_requested
+            || *has_orphans
             || shared.dispute.is_open()
             || shared.dispute.is_copy
             || !differing.is_empty()
@@ -146,7 +160,7 @@ impl Leading {
     ) {
         let Learner { link, sid, .. } = self.learners[index];
         match PollMessage::from_packet(packet) {
-            Some(PollMessage::Request | PollMessage::CopyRequest) => {
+            Some(PollMessage::Request | PollMessage::ConfirmationRequest) => {
                 self.polls.is_requested = true;
                 self.poll_digests(shared);
             }
@@ -223,6 +237,25 @@ impl Leading {
                 self.yield_to_quorum(now_ms, shared, zxid)
             }
             PollResult::Outvoted(_) | PollResult::Undecided => {}
+        }
+        self.release_orphans(shared);
+    }
+
+    /// Lets the orphans be deleted if a quorum has confirmed the tree, or if nothing speaks against
+    /// it. ZooKeeper answers no poll, so a quorum may never form.
+    fn release_orphans(&mut self, shared: &mut Shared) {
+        let DigestPolls { is_requested, has_orphans, last: Some(poll), differing } =
+            &mut self.polls
+        else {
+            return;
+        };
+        let is_complete = poll.awaited.is_empty() && !*is_requested;
+        let is_undisputed =
+            is_complete && differing.is_empty() && !shared.dispute.withholds_digests();
+
+        let is_trusted = poll.result == PollResult::Confirmed || is_undisputed;
+        if is_trusted && self.transfer.is_none() && std::mem::take(has_orphans) {
+            shared.outputs.push_back(Output::Client(ClientEvent::CloseOrphans));
         }
     }
 

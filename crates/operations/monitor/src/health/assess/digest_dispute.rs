@@ -6,7 +6,8 @@ use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::DigestDispute;
 
 const REMEDY: &str = "export the data of each member, then start all voters so that a quorum can \
-                      decide, or choose the right data yourself: see docs/runbooks/corrupt-data.md";
+                      decide. If all are running, choose the right data yourself: see \
+                      docs/runbooks/corrupt-data.md";
 const CHARSET_REMEDY: &str = "if every server has used UTF-8, the data differs: see \
                               docs/runbooks/corrupt-data.md";
 
