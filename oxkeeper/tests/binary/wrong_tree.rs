@@ -238,7 +238,10 @@ fn a_leaders_orphan_does_not_cost_a_live_session_its_znode() {
     assert!(ensemble.connect(3).exists(PATH, false).unwrap().is_some());
 
     // Like ZooKeeper, the follower now answers no poll, so the leader closes the orphan's session.
-    ensemble.kill(2);
+    ensemble.terminate(2);
+    ensemble.terminate(3);
+    ensemble.configure(3, 3, "initLimit=10\nminSessionTimeout=120000\nmaxSessionTimeout=120000");
+    ensemble.spawn(3);
     ensemble.spawn_with(2, &["-Dzookeeper.digest.enabled=false"]);
     ensemble.expect(3, "srvr", "Mode: leader");
     wait_until_deleted(&ensemble, 3);

@@ -28,6 +28,8 @@ pub(super) struct DigestPolls {
     is_requested: bool,
     /// Whether the leader's tree has orphaned ephemeral znodes, which wait for a poll.
     has_orphans: bool,
+    /// Whether any follower has differed in this term, even if it has left since.
+    has_differed: bool,
     last: Option<Poll>,
     /// The followers whose last answer differed from the leader's digest. This outlasts a poll, so
     /// that health does not flicker while the next one is unanswered.
@@ -37,6 +39,8 @@ pub(super) struct DigestPolls {
 #[derive(Default)]
 struct Poll {
     zxid: Zxid,
+    /// Whether all voters were serving when it began.
+    has_all_voters: bool,
     /// The followers that have not answered yet.
     awaited: BTreeSet<LinkId>,
     /// The answers, including the leader's.
@@ -121,7 +125,7 @@ impl Leading {
     /// Begins a poll if some tree is disputed or unconfirmed, and the last poll is complete.
     pub(super) fn poll_digests(&mut self, shared: &mut Shared) {
         let learners = &self.learners;
-        let DigestPolls { is_requested, has_orphans, last, differing } = &mut self.polls;
+        let DigestPolls { is_requested, has_orphans, last, differing, .. } = &mut self.polls;
         let is_connected = |link: &LinkId| learners.find(*link).is_some();
         differing.retain(is_connected);
 
@@ -141,7 +145,10 @@ impl Leading {
             return;
         }
 
-        let mut poll = Poll { zxid: shared.read_digest(), ..Poll::default() };
+        let serves =
+            |sid| self.learners.iter().any(|it| it.sid == sid && it.stage == Stage::Serving);
+        let has_all_voters = shared.config.voters().all(|sid| sid == shared.me() || serves(sid));
+        let mut poll = Poll { zxid: shared.read_digest(), has_all_voters, ..Poll::default() };
         for learner in self.learners.iter().filter(|learner| is_polled(learner)) {
             poll.awaited.insert(learner.link);
             shared.send(learner.link, PollMessage::Query.to_packet());
@@ -202,7 +209,9 @@ impl Leading {
 
     /// Acts on the answers so far.
     fn count_digests(&mut self, now_ms: u64, shared: &mut Shared) {
-        let DigestPolls { last: Some(poll), differing, .. } = &mut self.polls else { return };
+        let DigestPolls { last: Some(poll), differing, has_differed, .. } = &mut self.polls else {
+            return;
+        };
         let Some(&own) = poll.digests.get(&shared.me()) else { return };
         let zxid = poll.zxid;
 
@@ -214,6 +223,8 @@ impl Leading {
                 shared.send(link, PollMessage::Comparison { zxid, agrees }.to_packet());
             }
         }
+
+        *has_differed |= !differing.is_empty();
 
         let before = poll.result;
         poll.result = poll.count(shared, own);
@@ -238,20 +249,23 @@ impl Leading {
             }
             PollResult::Outvoted(_) | PollResult::Undecided => {}
         }
-        self.release_orphans(shared);
+        self.release_orphans(now_ms, shared);
     }
 
     /// Lets the orphans be deleted if a quorum has confirmed the tree, or if nothing speaks against
     /// it. ZooKeeper answers no poll, so a quorum may never form.
-    fn release_orphans(&mut self, shared: &mut Shared) {
-        let DigestPolls { is_requested, has_orphans, last: Some(poll), differing } =
+    fn release_orphans(&mut self, now_ms: u64, shared: &mut Shared) {
+        let DigestPolls { is_requested, has_orphans, has_differed, last: Some(poll), .. } =
             &mut self.polls
         else {
             return;
         };
-        let is_complete = poll.awaited.is_empty() && !*is_requested;
-        let is_undisputed =
-            is_complete && differing.is_empty() && !shared.dispute.withholds_digests();
+
+        // The only intact voter may still be starting or synchronising.
+        let has_waited = now_ms >= self.established_ms + shared.ticks_ms(shared.options.init_limit);
+        let is_complete =
+            (poll.has_all_voters || has_waited) && poll.awaited.is_empty() && !*is_requested;
+        let is_undisputed = is_complete && !*has_differed && !shared.dispute.withholds_digests();
 
         let is_trusted = poll.result == PollResult::Confirmed || is_undisputed;
         if is_trusted && self.transfer.is_none() && std::mem::take(has_orphans) {
