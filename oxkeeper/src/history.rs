@@ -302,10 +302,7 @@ fn to_driver_acl(entry: &AclEntry) -> Acl {
 /// Returns an ACL without its password hashes, since users paste this output into tickets.
 fn masked(acl: &[AclEntry]) -> Vec<Acl> {
     let mask = |entry: &AclEntry| match &*entry.scheme {
-        "digest" => {
-            let user = entry.id.split(':').next().unwrap_or_default();
-            Acl { id: format!("{user}:x"), ..to_driver_acl(entry) }
-        }
+        "digest" => Acl { id: oxkeeper_auth::mask_digest(&entry.id), ..to_driver_acl(entry) },
         _ => to_driver_acl(entry),
     };
     acl.iter().map(mask).collect()

@@ -9,6 +9,8 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use std::str::FromStr;
 
+/// What is shown instead of the user of a login without a colon, which is the password.
+pub(crate) const MASKED_USER: &str = "***";
 /// The length of the longest hash, 64 bytes, in base64.
 const MAX_ENCODED_HASH_BYTES: usize = 88;
 
@@ -157,8 +159,12 @@ pub(crate) fn constant_time_eq(left: &str, right: &str) -> bool {
 }
 
 /// Masks the hash for clients without the ADMIN permission: everything from a colon to the end of
-/// its line becomes `:x`.
-pub(crate) fn mask_hash(id: &str) -> String {
+/// its line becomes `:x`. A login without a colon is masked entirely.
+pub fn mask_digest(id: &str) -> String {
+    if lacks_user(id) {
+        return format!("{MASKED_USER}:x");
+    }
+
     // Characters that "." does not match in Java's regular expressions.
     const LINE_ENDS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
     let mut out = String::with_capacity(id.len());
@@ -185,6 +191,7 @@ mod tests {
                 let identity =
                     crate::Identity::new("digest", &algorithm.digest_id(login.as_bytes()));
                 assert_eq!(crate::user_name(&identity), expected, "{algorithm:?}");
+                assert_eq!(mask_digest(&identity.id), format!("{expected}:x"), "{algorithm:?}");
             }
         }
     }
@@ -218,7 +225,7 @@ mod tests {
             ("a:b\nc:d\n", "a:x\nc:x\n"),
             ("plain", "plain"),
         ] {
-            assert_eq!(mask_hash(id), expected);
+            assert_eq!(mask_digest(id), expected);
         }
     }
 

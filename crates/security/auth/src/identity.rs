@@ -17,7 +17,8 @@ pub const MAX_IDENTITY_BYTES: usize = 64 << 10;
 pub struct Identity {
     /// Authentication scheme, such as `ip`, `digest` or `super`.
     pub scheme: Box<str>,
-    /// Identity within the scheme: an address, `user:hash`, or nothing for `super`.
+    /// Identity within the scheme, such as an address or `user:hash`. For `super` it is the id of
+    /// the certificate, or empty if the client has authenticated otherwise.
     pub id: Box<str>,
 }
 
@@ -43,6 +44,12 @@ impl Identity {
     pub fn length(&self) -> usize {
         8 + self.scheme.len() + self.id.len()
     }
+}
+
+/// Returns whether these identities are the superuser's, by digest, SASL or certificate.
+#[inline]
+pub fn is_superuser(ids: &[Identity]) -> bool {
+    ids.iter().any(|identity| &*identity.scheme == "super")
 }
 
 /// Returns whether a connection that has `ids` stays within the limits above if `identity` is
@@ -87,7 +94,7 @@ fn bins_for(count: usize) -> usize {
 /// its name is `***`.
 pub fn user_name(identity: &Identity) -> &str {
     if &*identity.scheme == "digest" && digest::lacks_user(&identity.id) {
-        return "***";
+        return digest::MASKED_USER;
     }
     unmasked_user_name(identity)
 }

@@ -13,10 +13,10 @@ mod permissions;
 mod schemes;
 mod session;
 
-pub use digest::{DigestAlgorithm, UnknownAlgorithm};
+pub use digest::{DigestAlgorithm, UnknownAlgorithm, mask_digest};
 pub use identity::{
     Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity,
-    unmasked_user_name, user_name,
+    is_superuser, unmasked_user_name, user_name,
 };
 pub use mechanism::{Mechanism, MechanismFactory, MechanismStep};
 pub use permissions::PermissionCache;

@@ -3,7 +3,7 @@
 //! server.
 
 use crate::schemes::is_anyone;
-use crate::{Identity, Schemes};
+use crate::{Identity, Schemes, is_superuser};
 use core::hash::BuildHasher as _;
 use oxkeeper_proto::acl::{AclEntry, AclList};
 use oxkeeper_proto::collections::{HashMap, SeededState};
@@ -63,7 +63,7 @@ pub(crate) struct IdentityIndex {
     /// by this seeded hash rather than by the id, so that the duration of a search reveals nothing
     /// about a password hash.
     digests: Vec<(u64, usize)>,
-    /// The positions of the identities whose scheme is neither `digest` nor `super`.
+    /// The positions of the identities of the other schemes.
     others: Vec<usize>,
     hasher: SeededState,
 }
@@ -71,7 +71,7 @@ pub(crate) struct IdentityIndex {
 impl IdentityIndex {
     pub(crate) fn new(ids: &[Identity]) -> Self {
         let mut index = Self {
-            is_super: false,
+            is_super: is_superuser(ids),
             digests: Vec::new(),
             others: Vec::new(),
             hasher: SeededState::default(),
@@ -79,7 +79,6 @@ impl IdentityIndex {
 
         for (at, identity) in ids.iter().enumerate() {
             match &*identity.scheme {
-                "super" => index.is_super = true,
                 "digest" => index.digests.push((index.hasher.hash_one(&identity.id), at)),
                 _ => index.others.push(at),
             }

@@ -2,7 +2,7 @@
 //! them.
 
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
-use crate::identity::is_within_limits;
+use crate::identity::{is_superuser, is_within_limits};
 use crate::permissions::{IdentityIndex, MAX_LINEAR_SCAN};
 use crate::{Identity, MechanismFactory, SessionPasswords, SessionSecret, add_identity, address};
 use core::fmt;
@@ -379,7 +379,7 @@ impl Schemes {
             return IdentityIndex::new(ids).permits(self, acl, perm, ids);
         }
 
-        ids.iter().any(|identity| &*identity.scheme == "super")
+        is_superuser(ids)
             || acl.iter().filter(|entry| entry.perms & perm != 0).any(|entry| {
                 is_anyone(entry) || ids.iter().any(|identity| self.matches(identity, entry))
             })
@@ -405,7 +405,7 @@ impl Schemes {
             return Arc::clone(acl);
         }
         let mask = |entry: &AclEntry| match &*entry.scheme {
-            "digest" => AclEntry { id: digest::mask_hash(&entry.id).into(), ..entry.clone() },
+            "digest" => AclEntry { id: digest::mask_digest(&entry.id).into(), ..entry.clone() },
             _ => entry.clone(),
         };
         acl.iter().map(mask).collect()

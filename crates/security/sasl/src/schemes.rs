@@ -71,7 +71,7 @@ impl X509Scheme {
     /// The identities of a certificate's id, in the order in which they are added.
     pub fn identities(&self, subject: &str) -> Vec<Identity> {
         let identity = Identity::new("x509", subject);
-        if self.is_super(subject) {
+        if self.super_user.as_deref() == Some(subject) {
             vec![Identity::new("super", subject), identity]
         } else {
             vec![identity]
@@ -83,15 +83,6 @@ impl X509Scheme {
     pub fn is_valid(id: &str) -> bool {
         oxkeeper_keystore::is_distinguished_name(id)
     }
-
-    /// Whether an entry of an ACL lets a client in.
-    pub fn matches(&self, client: &str, entry: &str) -> bool {
-        client == entry || self.is_super(client)
-    }
-
-    fn is_super(&self, subject: &str) -> bool {
-        self.super_user.as_deref() == Some(subject)
-    }
 }
 
 impl ExternalScheme for X509Scheme {
@@ -101,6 +92,6 @@ impl ExternalScheme for X509Scheme {
     }
 
     fn matches(&self, client: &str, entry: &str) -> bool {
-        X509Scheme::matches(self, client, entry)
+        client == entry
     }
 }

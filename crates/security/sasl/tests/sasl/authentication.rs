@@ -1,6 +1,6 @@
 //! Complete SASL exchanges of clients and quorum peers. Kerberos uses a mock GSSAPI context.
 
-use oxkeeper_auth::{Identity, Mechanism, MechanismStep};
+use oxkeeper_auth::{ExternalScheme as _, Identity, Mechanism, MechanismStep};
 use oxkeeper_sasl::{
     Acceptor, ClientAuthenticator, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext,
     GssInitiator, GssStep, Initiator, InitiatorStep, JaasFile, Login, Members, PrincipalRules,
@@ -588,7 +588,7 @@ fn x509_and_sasl_acls_match_only_the_named_identity() {
     assert!(X509Scheme::is_valid("cn=a;O=b") && !X509Scheme::is_valid("a"));
     assert!(
         x509.matches("CN=a", "CN=a")
-            && x509.matches("CN=root", "CN=a")
+            && !x509.matches("CN=b", "CN=a")
             && !x509.matches("CN=a", "cn=a")
     );
     let sasl = scheme(UnmappedPolicy::Refused);
