@@ -358,7 +358,7 @@ enum SerialStep {
     /// A request whose effect on concurrent requests is undefined in Java.
     Call { connection: usize, request: Box<Request> },
     /// Adds an identity to a connection.
-    Authenticate { connection: usize, data: &'static str },
+    Authenticate { connection: usize, data: String },
     /// Deletes all nodes and creates the initial ones, as the super user.
     Clear,
 }
@@ -880,7 +880,12 @@ impl Generator {
                         serial.push(SerialStep::Expire { connection });
                         self.alive[connection] = false;
                     }
-                    2 => serial.push(SerialStep::Authenticate { connection, data: "w:w" }),
+                    // No ACL has this user yet. A login that an ACL permits would make Oxkeeper send
+                    // the events that setWatches has hidden, which ZooKeeper drops.
+                    2 => {
+                        let data = format!("w{number}:w");
+                        serial.push(SerialStep::Authenticate { connection, data });
+                    }
                     _ => {}
                 }
             }
@@ -952,7 +957,7 @@ fn rebase(side: &mut ServerState) -> Result<(), String> {
 
 fn authenticate(serial: &mut Vec<SerialStep>, connection: usize) {
     if let Some(data) = [None, Some("u:p"), Some("v:q"), Some("super:secret")][connection] {
-        serial.push(SerialStep::Authenticate { connection, data });
+        serial.push(SerialStep::Authenticate { connection, data: data.to_owned() });
     }
 }
 

@@ -72,6 +72,34 @@ fn watch_events_replayed_by_set_watches_obey_acls() {
 }
 
 #[test]
+fn watch_that_is_restored_before_the_login_fires_once_when_a_login_allows_it() {
+    let (_server, mut client) = start(&Options::test_defaults());
+    create_private(&mut client, "/vault");
+    client.call_with_xid("stranger", -8, &request::set_watches(1, &[&["/vault"], &[], &[]]));
+
+    for (login, expected) in [("eve:x", 0), ("alice:wonder land", 1), ("bob:x", 1)] {
+        client.call_with_xid("stranger", -4, &request::auth("digest", login.as_bytes()));
+        client.drain("stranger");
+        let events = client.transcript.iter().filter(|line| line.contains("EVENT"));
+        assert_eq!(events.count(), expected, "{login}: {:#?}", client.transcript);
+    }
+}
+
+#[test]
+fn digest_login_without_a_colon_works_but_is_masked_like_a_hash() {
+    let (_server, mut client) = start(&Options::test_defaults());
+    client.call_with_xid("stranger", -4, &request::auth("digest", b"only-a-password"));
+    let list = [acl(31, "auth", ""), acl(1, "world", "anyone")];
+    client.call("stranger", &request::create_acl("/a", &list));
+
+    for (name, is_shown) in [("stranger", true), ("owner", false)] {
+        let reply = client.call(name, &request::path(op::ACL, "/a")).expect("a reply");
+        assert_eq!(reply.header.error, 0);
+        assert_eq!(String::from_utf8_lossy(&reply.frame).contains("only-a-password"), is_shown);
+    }
+}
+
+#[test]
 fn control_characters_from_clients_are_escaped_in_logs_and_reports() {
     let (mut server, mut client) = start(&Options::test_defaults().line("audit.enable", "true"));
     client.call_with_xid("stranger", -4, &request::auth("digest", b"eve\tip=192.0.2.7:x"));

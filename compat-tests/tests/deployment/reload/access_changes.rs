@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::clients::client::Client;
 use oxkeeper_compat_tests::clients::connection::Connection;
-use oxkeeper_compat_tests::clients::wire::{Reader, op, request};
+use oxkeeper_compat_tests::clients::wire::{Reader, acl, op, request};
 use oxkeeper_compat_tests::environment::strace::Strace;
 use oxkeeper_compat_tests::servers::reload::reload;
 use oxkeeper_compat_tests::servers::subject::{Server, free_port};
 
 use crate::reload::pause::PausedReload;
 use crate::reload::sessions::{
-    connect, connect_with_digest, connect_with_sasl, is_connected, receive_unless_closed,
+    NODE_DATA_CHANGED, connect, connect_with_digest, connect_with_sasl, events_after_sync,
+    is_connected, receive_unless_closed,
 };
 use crate::reload::{Standalone, configure};
 use oxkeeper_compat_tests::servers::client_security::{JAAS, Tunnel, identities};
@@ -213,4 +214,18 @@ fn the_reload_state_is_never_written_to_disk() {
     client.connection.send(&auth_frame[auth_frame.len() - 1..]);
     client.connection.receive(oxkeeper_testkit::TIMEOUT).expect("a reply to the login");
     assert!(identities(&mut client.connection).contains("digest:carol"));
+}
+
+#[test]
+fn watch_that_is_restored_before_the_login_fires_after_a_reload_and_the_login() {
+    let Standalone { server, .. } = &Standalone::start(|options| options);
+    let mut owner = connect_with_digest(server.address(), "alice:secret");
+    owner.call_ok(&request::create_acl("/vault", &[acl(31, "auth", "")]));
+    let mut client = connect(server.address());
+    client.call_ok(&request::set_watches(0, &[&["/vault"], &[], &[]]));
+
+    reload(server);
+    assert_eq!(events_after_sync(&mut client), []);
+    client.add_digest_auth("alice:secret");
+    assert_eq!(events_after_sync(&mut client), [(NODE_DATA_CHANGED, "/vault".to_owned())]);
 }

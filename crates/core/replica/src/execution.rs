@@ -5,6 +5,7 @@ pub mod apply;
 pub mod audit;
 pub mod commits;
 pub mod denial;
+pub mod hidden_events;
 pub mod inbox;
 pub(crate) mod overlay;
 pub mod prepare;

@@ -32,6 +32,7 @@ mod connections;
 mod denials;
 mod events;
 mod handshake;
+mod hidden_events;
 mod large_frames;
 mod lease;
 mod liveness;

@@ -553,6 +553,7 @@ fn run_queued_reads(
             multi_read_limits: &shared[index].multi_read_limits,
             exceeded_limit: None,
             denial: None,
+            hidden_events: None,
         };
 
         let zxid = tree.last_zxid().0;
@@ -572,6 +573,9 @@ fn run_queued_reads(
         }
         if let Some(denial) = context.denial {
             inbox.items.push(Item::Denied { connection, op: answered.op, denial });
+        }
+        if let Some(events) = context.hidden_events {
+            inbox.items.push(Item::HiddenEvents { connection, events });
         }
         inbox.shared_parts.extend(shared_parts.drain(..));
     }

@@ -3,6 +3,7 @@
 //! commit order.
 
 use super::denial::Denial;
+use super::hidden_events::HiddenEvents;
 use crate::limits::multi_read::MultiReadLimits;
 use crate::wire::frame::SharedPart;
 use crate::wire::request::ConnId;
@@ -92,6 +93,13 @@ pub enum Item {
         op: OpCode,
         /// What was denied.
         denial: Box<Denial>,
+    },
+    /// Keep the events that ACLs have hidden from a SetWatches.
+    HiddenEvents {
+        /// Connection of the client.
+        connection: ConnId,
+        /// The events.
+        events: Box<HiddenEvents>,
     },
     /// Pass the transaction of a ClickHouse Keeper write to the audit log, which builds its lines
     /// from it. The reply to the write is the next item for this connection.

@@ -10,6 +10,7 @@ mod multi;
 pub use crate::execution::inbox::ExceededLimit;
 
 use crate::execution::denial::Denial;
+use crate::execution::hidden_events::HiddenEvents;
 use crate::execution::inbox::FrontShared;
 use crate::limits::meter::Meter;
 use crate::limits::multi_read::MultiReadLimits;
@@ -81,6 +82,8 @@ pub struct ReadContext<'a> {
     pub exceeded_limit: Option<ExceededLimit>,
     /// Set by the read if an ACL denies it, so that the caller can count and log that.
     pub denial: Option<Box<Denial>>,
+    /// Set by a SetWatches if ACLs hide missed events, so that the connection can keep them.
+    pub hidden_events: Option<Box<HiddenEvents>>,
 }
 
 /// Ends the reply to a multi or a multiRead.
@@ -379,14 +382,17 @@ impl<'a> ReadContext<'a> {
         let missed =
             self.watches.with_locked(|w| w.set_watches(tree, &request, watcher, relative_zxid));
 
-        // As in ZooKeeper 3.9.6, an event that the ACL hides from the client still consumes its
-        // watch. A deleted znode has no ACL to check, so its event is always sent.
+        // As in ZooKeeper, an event that the ACL hides from the client still consumes its watch. A
+        // deleted znode has no ACL to check, so its event is always sent.
         let mut permissions = PermissionCache::default();
         for event in missed {
-            if tree.get(event.path).is_none_or(|node| {
-                permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)
-            }) {
-                frame::notification(out, -1, event.kind, event.path);
+            match tree.get(event.path).map(|node| node.acl()) {
+                Some(acl)
+                    if !permissions.permits(self.schemes, acl, perms::READ, self.identities) =>
+                {
+                    self.hidden_events.get_or_insert_default().add(event.kind, event.path, acl);
+                }
+                _ => frame::notification(out, -1, event.kind, event.path),
             }
         }
 

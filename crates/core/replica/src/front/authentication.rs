@@ -124,10 +124,12 @@ impl Front {
         match outcome {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
-                if connection.identities.len() > count_before {
-                    self.notify_session_listener(slot, SessionEvent::Identified);
-                }
+                let has_new_identity = connection.identities.len() > count_before;
                 self.send_header(context, xid, 0, ErrorCode::OK);
+                if has_new_identity {
+                    self.notify_session_listener(slot, SessionEvent::Identified);
+                    self.send_hidden_events(slot, context.out);
+                }
                 return if is_copied { self.pause_if_full(slot) } else { Flow::Continue };
             }
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
@@ -261,10 +263,10 @@ impl Front {
         mechanism: Box<dyn Mechanism>,
         result: MechanismStep,
     ) -> Flow {
-        let token = match result {
+        match result {
             MechanismStep::Continue(token) => {
                 self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Open(mechanism));
-                Some(token)
+                self.send_sasl_token(out, slot, xid, Some(&token))
             }
             MechanismStep::Done { token, identities } => {
                 let session = self.connections[slot as usize].session;
@@ -272,14 +274,15 @@ impl Front {
                 info!("Session {session}: adding SASL authorization for authorizationID: {name}");
                 self.add_identities(slot, identities);
                 self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Finished);
-                token
+
+                let flow = self.send_sasl_token(out, slot, xid, token.as_deref());
+                self.send_hidden_events(slot, out);
+                flow
             }
             MechanismStep::Failed => {
-                return self.reject_sasl(out, slot, xid, mechanism.failure().unwrap_or_default());
+                self.reject_sasl(out, slot, xid, mechanism.failure().unwrap_or_default())
             }
-        };
-
-        self.send_sasl_token(out, slot, xid, token.as_deref())
+        }
     }
 
     fn reject_sasl(&mut self, out: &mut Vec<u8>, slot: u32, xid: i32, reason: &str) -> Flow {

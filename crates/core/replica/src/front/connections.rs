@@ -3,6 +3,7 @@
 
 use super::ConnectionStats;
 use super::liveness::LastTouch;
+use crate::execution::hidden_events::HiddenEvents;
 use crate::execution::inbox::FrontShared;
 use crate::limits::flow::Client;
 use crate::limits::flow::time_slice::{CLOCK_CHECK_COST, TimeSlice};
@@ -40,6 +41,7 @@ pub(super) struct Connection {
     pub stage: Stage,
     pub peer: SocketAddr,
     pub identities: Identities,
+    pub hidden_events: Option<Box<HiddenEvents>>,
     pub session: SessionId,
     pub timeout_ms: i32,
     /// Whether the connect request had a `readOnly` field, so that the response must have one too.
@@ -110,6 +112,7 @@ impl Connections {
             stage: Stage::Connect,
             peer,
             identities: Arc::new(vec![Identity::ip(peer.ip())]),
+            hidden_events: None,
             session: SessionId::NONE,
             timeout_ms: 0,
             supports_read_only: false,
@@ -148,6 +151,7 @@ impl Connections {
         connection.stage = Stage::Free;
         connection.generation = connection.generation.wrapping_add(1);
         connection.identities = Identities::default();
+        connection.hidden_events = None;
         connection.request = None;
         connection.bodies = VecDeque::new();
 

@@ -100,6 +100,7 @@ impl Front {
                 connection.watches.push((*index, kinds));
             }
             connection.watches.shrink_to_fit();
+            self.export_hidden_events(id.slot, paths, &mut connection.statistics);
         }
     }
 
@@ -132,6 +133,8 @@ impl Front {
             ref request,
             established_ms,
             ref stats,
+            // `export_watches` adds these.
+            hidden_events: _,
             generation: _,
             password_to_echo: _,
             is_hidden: _,
@@ -266,6 +269,9 @@ impl Front {
             self.sasl_exchanges.set_finished(slot);
         }
 
+        let hidden_events = exported.statistics.get(HIDDEN_EVENTS_INDEX..).unwrap_or_default();
+        self.import_hidden_events(tree, slot, paths, hidden_events);
+
         let mut watches = self.shared.watches_mut();
         for (path, kinds) in exported.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
             watches.restore(paths.get(*path), slot, *kinds);
@@ -280,6 +286,8 @@ const NO_OP: u64 = u64::MAX;
 /// The position among the statistics of [`Connection::has_secret_password`]. They are the only part
 /// of the state that can grow without a new version, which 0.8.0 could not read.
 const SECRET_PASSWORD_INDEX: usize = 15;
+/// Where the numbers of [`Front::export_hidden_events`] begin, for the same reason.
+const HIDDEN_EVENTS_INDEX: usize = 16;
 
 /// Encodes the statistics for the reload state. The order is part of the format: new numbers go to
 /// the end, where older releases ignore them.

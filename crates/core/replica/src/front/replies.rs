@@ -124,6 +124,11 @@ impl Front {
                 }
             }
             Item::Denied { connection: id, op, denial } => self.record_denial(now, id, op, &denial),
+            Item::HiddenEvents { connection: id, events } => {
+                if self.connection(id).is_some_and(|it| !it.is_closed_by_server) {
+                    self.keep_hidden_events(id.slot, events, outputs.out(id.slot));
+                }
+            }
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
                 if waits && self.connection(id).is_some() {
                     self.flow.add_barrier(id.slot, 0);

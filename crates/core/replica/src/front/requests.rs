@@ -204,6 +204,7 @@ impl Front {
             multi_read_limits: &self.shared.multi_read_limits,
             exceeded_limit: None,
             denial: None,
+            hidden_events: None,
         }
     }
 
@@ -220,7 +221,10 @@ impl Front {
         let max_length = self.options.max_length;
         let mut read_context = self.read_context(tree, slot, identities);
         read_context.serve(xid, op, body, max_length, out);
-        let ReadContext { exceeded_limit, denial, .. } = read_context;
+        let ReadContext { exceeded_limit, denial, hidden_events, .. } = read_context;
+        if let Some(events) = hidden_events {
+            self.keep_hidden_events(slot, events, out);
+        }
         if let Some(exceeded_limit) = exceeded_limit {
             self.log_exceeded_limit(now, slot, exceeded_limit);
         }
@@ -374,8 +378,11 @@ impl Front {
             if self.is_answered_in_parts(read.op, &read.body)
                 && let Some(part) = split_off_watches(read.op, &mut read.body, part_bytes)
             {
-                self.read_context(tree, slot, Some(&read.identities))
-                    .set_watches_chunk(read.op, &part, out);
+                let mut context = self.read_context(tree, slot, Some(&read.identities));
+                context.set_watches_chunk(read.op, &part, out);
+                if let Some(events) = context.hidden_events {
+                    self.keep_hidden_events(slot, events, out);
+                }
                 self.flow.requeue_read(slot, read);
                 self.time_slice.spend(CLOCK_CHECK_COST);
                 continue;

@@ -81,7 +81,7 @@ impl Paths {
         self.count() - 1
     }
 
-    pub(super) fn count(&self) -> u32 {
+    pub(crate) fn count(&self) -> u32 {
         self.ends.len() as u32
     }
 
@@ -177,8 +177,8 @@ pub struct Connection {
     /// The connection's watches. Each is the index of a path in [`State::paths`], and the kinds of
     /// watch that are set on that path.
     pub watches: Vec<(u32, WatchKinds)>,
-    /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them. The
-    /// last number says whether its client holds a secret password.
+    /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them. They
+    /// are followed by whether its client holds a secret password, and by its hidden events.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
     pub queued_reads: Vec<ExportedRead>,
