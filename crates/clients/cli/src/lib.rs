@@ -119,12 +119,13 @@ fn run_top(invocation: &Invocation, tokens: &[String], is_terminal: bool) -> Res
     invocation.security()?.set_for_process();
     let properties = invocation.all_properties()?;
     properties.apply_address_preference();
+    let login = invocation.credentials()?;
     session::reject_dns_srv(&invocation.servers)?;
 
     handle_signals()?;
     // Defer fatal signals until `reset`, so that `top` can restore the terminal first.
     interrupt::begin_command();
-    let result = top::run(&invocation.servers, tokens, &properties, is_terminal);
+    let result = top::run(&invocation.servers, tokens, &properties, login.as_ref(), is_terminal);
     interrupt::reset();
     result
 }

@@ -80,6 +80,7 @@ impl Target {
 pub(crate) struct Session {
     zk: Arc<ZooKeeper>,
     changes: Mutex<Changes>,
+    last_login: Mutex<Option<Credentials>>,
     console: Arc<Console>,
     is_closed: AtomicBool,
     initial_connect: Arc<InitialConnect>,
@@ -113,6 +114,7 @@ impl Session {
         let session = Self {
             zk,
             changes: Mutex::default(),
+            last_login: Mutex::default(),
             console: console.clone(),
             is_closed: AtomicBool::new(false),
             initial_connect,
@@ -388,9 +390,19 @@ impl Session {
         }
     }
 
+    /// Returns the credentials of the last `addauth digest`.
+    pub(crate) fn last_login(&self) -> Option<Credentials> {
+        unpoisoned(self.last_login.lock()).clone()
+    }
+
     /// Sends credentials, and waits for the answer. Without a connection this fails, but the next
     /// connection still sends them, so that a script's later commands are authenticated.
     pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) -> CallResult<()> {
+        if scheme == "digest" {
+            let login = String::from_utf8_lossy(credentials).into_owned();
+            *unpoisoned(self.last_login.lock()) = Some(Credentials(login));
+        }
+
         let pending = self.zk.send_auth(scheme, credentials);
         let result = self.call_unchecked("", |_| pending?.wait().map(drop));
         if result.as_ref().is_err_and(|error| error.is(ErrorCode::AUTH_FAILED)) {

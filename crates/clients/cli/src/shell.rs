@@ -260,6 +260,7 @@ impl Shell {
                     &self.target.servers,
                     &tokens[1..],
                     &self.target.properties,
+                    self.session.last_login().as_ref().or(self.target.credentials.as_ref()),
                     self.is_terminal,
                 )?;
                 return Ok(ControlFlow::Continue(()));

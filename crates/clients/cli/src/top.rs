@@ -11,6 +11,7 @@ mod sample;
 mod table;
 mod units;
 
+use crate::formats::credentials::Credentials;
 use crate::formats::failure::Failure;
 use crate::formats::text;
 use crate::servers::query::{self, AdminPort};
@@ -61,7 +62,7 @@ const ENTER_SCREEN: &str = "\x1b[?1049h\x1b[?25l\x1b[2J";
 const LEAVE_SCREEN: &str = "\x1b[?25h\x1b[?1049l";
 
 /// Runs the live view until the user quits. Without a terminal, prints once or `-n` times.
-/// `properties` has the TLS settings for AdminServers.
+/// `properties` has the TLS settings for AdminServers, and `credentials` is the login there.
 ///
 /// # Errors
 /// The options are invalid, or the terminal cannot be set up. In batch mode: no server responds, or
@@ -70,6 +71,7 @@ pub(crate) fn run(
     servers: &str,
     tokens: &[String],
     properties: &Properties,
+    credentials: Option<&Credentials>,
     is_terminal: bool,
 ) -> Result<(), Failure> {
     let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
@@ -104,6 +106,8 @@ pub(crate) fn run(
     let admin = |at: usize| AdminPort {
         port: ports.get(at).or(ports.last()).copied().unwrap_or(query::ADMIN_PORT),
         security: security.clone(),
+        credentials: credentials.cloned(),
+        is_client_encrypted: Security::of_process().has_tls(),
     };
     let mut servers: Vec<Server> = polling::servers(servers)
         .into_iter()

@@ -13,6 +13,13 @@ const MAX_BYTES: usize = 64 << 10;
 #[derive(Clone)]
 pub(crate) struct Credentials(pub String);
 
+impl Credentials {
+    /// Returns the value of the header `Authorization`, unless a header cannot carry this login.
+    pub(crate) fn header(&self) -> Option<String> {
+        (!self.0.contains(char::is_control)).then(|| format!("digest {}", self.0))
+    }
+}
+
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Credentials").finish_non_exhaustive()

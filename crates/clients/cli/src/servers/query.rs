@@ -1,6 +1,7 @@
 //! Queries a server without opening a session, through four-letter commands or its AdminServer.
 //! `status`, `top`, `4lw` and `preflight` all use this module.
 
+use crate::formats::credentials::Credentials;
 use crate::servers::address::Address;
 use crate::servers::health::Health;
 use crate::servers::http;
@@ -112,37 +113,42 @@ fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<
     connection.read_answer()
 }
 
-/// The AdminServer port, and the TLS settings for servers that accept only HTTPS.
-#[derive(Clone, Debug)]
-pub(crate) struct AdminPort {
-    pub port: u16,
+/// The AdminServer port, and how to connect and authenticate there.
+#[derive(Clone, Debug, Default)]
+pub struct AdminPort {
+    pub(crate) port: u16,
     /// If this has no TLS, AdminServers that accept only HTTPS cannot be queried.
-    pub security: Security,
+    pub(crate) security: Security,
+    /// The digest login. A client certificate needs no header: the handshake presents it.
+    pub(crate) credentials: Option<Credentials>,
+    /// Whether the client port is used with TLS, so that a password must not travel in plaintext.
+    pub(crate) is_client_encrypted: bool,
+}
+
+impl AdminPort {
+    /// Returns a port on which no password is sent.
+    pub fn new(port: u16, security: Security) -> Self {
+        Self { port, security, ..Self::default() }
+    }
 }
 
 /// A client for the AdminServer of one server.
-pub(crate) struct AdminServer {
+pub struct AdminServer {
     address: Address,
     security: Security,
+    /// The header `Authorization`, which only a recognised server gets.
+    authorization: Option<String>,
 }
 
 impl AdminServer {
-    /// Finds the AdminServer of a server, trying HTTP first and then HTTPS. Several servers may
-    /// share a machine, so the AdminServer on `admin.port` is accepted only if it reports the
-    /// client port of `server`.
+    /// Finds the AdminServer of a server, trying HTTP and HTTPS. Several servers may share a
+    /// machine, so the AdminServer on `admin.port` is accepted only if it reports the client port
+    /// of `server`.
     ///
     /// # Errors
     /// The port does not respond, or it belongs to the AdminServer of another server.
-    pub(crate) fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
-        let address = Address::new(&server.host, admin.port);
-        let mut found = Self { address, security: Security::default() };
-        let configuration: Configuration = match found.command("configuration") {
-            Err(_) if admin.security.has_tls() => {
-                found.security = admin.security.clone();
-                found.command("configuration").map_err(explain_https_failure)?
-            }
-            response => response?,
-        };
+    pub fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
+        let (mut found, configuration) = Self::connect(server, admin)?;
 
         let ports: Vec<i32> =
             configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
@@ -150,7 +156,12 @@ impl AdminServer {
             [] => Err(io::Error::other(format!("port {} is not an AdminServer port", admin.port))),
             // ZooKeeper reports -1 if it has only a TLS port, and does not report that port.
             [-1] if Security::of_process().has_tls() => Ok(found),
-            _ if ports.contains(&i32::from(server.port)) => Ok(found),
+            _ if ports.contains(&i32::from(server.port)) => {
+                if found.security.has_tls() || !admin.is_client_encrypted {
+                    found.authorization = admin.credentials.as_ref().and_then(Credentials::header);
+                }
+                Ok(found)
+            }
             [port, ..] => Err(io::Error::other(format!(
                 "AdminServer port {} belongs to another server, with client port {port}",
                 admin.port
@@ -158,11 +169,30 @@ impl AdminServer {
         }
     }
 
+    /// Asks for the server's configuration, without credentials.
+    fn connect(server: &Address, admin: &AdminPort) -> io::Result<(Self, Configuration)> {
+        let ask = |security| {
+            let address = Address::new(&server.host, admin.port);
+            let found = Self { address, security, authorization: None };
+            let configuration = found.command("configuration")?;
+            Ok((found, configuration))
+        };
+
+        match ask(Security::default()) {
+            Err(_) if admin.security.has_tls() => {
+                ask(admin.security.clone()).map_err(explain_https_failure)
+            }
+            // The port may accept both, and only HTTPS carries this client's identities.
+            Ok(plain) if admin.is_client_encrypted => ask(admin.security.clone()).or(Ok(plain)),
+            plain => plain,
+        }
+    }
+
     /// Returns the answer to a command such as `monitor`.
     ///
     /// # Errors
     /// There is no answer in JSON.
-    pub(crate) fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
+    pub fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
         self.json(&format!("/commands/{name}"))
     }
 
@@ -173,7 +203,7 @@ impl AdminServer {
     pub(crate) fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         let Address { host, port } = &self.address;
         let connection = Connection::open_host(&self.security, host, *port, TIMEOUT)?;
-        let response = http::get(connection, &self.address, path, None)?;
+        let response = http::get(connection, &self.address, path, self.authorization.as_deref())?;
         let is_denied = matches!(response.status, 401 | 403);
         let text = response.text()?;
 
@@ -353,6 +383,30 @@ mod tests {
     }
 
     #[test]
+    fn password_goes_only_to_a_recognised_server_and_not_in_plaintext_beside_tls() {
+        for (client_port, is_client_encrypted, login, expected) in [
+            (2181, false, "super:secret", 1),
+            (2182, false, "super:secret", 0),
+            (2181, true, "super:secret", 0),
+            (2181, false, "super:secret\r\nHost: other", 0),
+        ] {
+            let (sender, requests) = std::sync::mpsc::channel();
+            let port = port_of(&serve(move |request| {
+                sender.send(request.to_owned()).expect("the test waits");
+                format!("HTTP/1.1 200 OK\r\n\r\n{}", configuration(client_port))
+            }));
+            let credentials = Some(Credentials(login.to_owned()));
+            let admin = AdminPort { port, credentials, is_client_encrypted, ..Default::default() };
+
+            if let Ok(found) = AdminServer::find(&Address::new("127.0.0.1", 2181), &admin) {
+                found.json::<Configuration>("/api/clients").expect("a response");
+            }
+            let logins = requests.try_iter().filter(|request| request.contains("super:secret"));
+            assert_eq!(logins.count(), expected, "{client_port} {is_client_encrypted} {login:?}");
+        }
+    }
+
+    #[test]
     fn admin_server_of_another_server_is_rejected() {
         let admin = port_of(&serve(|request| {
             assert!(request.starts_with("GET /commands/configuration HTTP/1.1\r\n"), "{request}");
@@ -361,7 +415,7 @@ mod tests {
                 configuration(2181)
             )
         }));
-        let at = |port| AdminPort { port, security: Security::default() };
+        let at = |port| AdminPort::new(port, Security::default());
         assert!(AdminServer::find(&Address::new("127.0.0.1", 2181), &at(admin)).is_ok());
         let other = AdminServer::find(&Address::new("127.0.0.1", 2182), &at(admin))
             .err()

@@ -150,9 +150,17 @@ impl Invocation {
             can_be_read_only: self.can_be_read_only,
             waits_for_connection: self.waits_for_connection,
             security,
-            credentials: self.auth_file.as_deref().map(read_credentials).transpose()?,
+            credentials: self.credentials()?,
             properties: self.all_properties()?,
         })
+    }
+
+    /// Returns the login in the file of `--auth-file`.
+    ///
+    /// # Errors
+    /// The file is unreadable or invalid.
+    pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Failure> {
+        self.auth_file.as_deref().map(read_credentials).transpose()
     }
 
     /// Returns the TLS and SASL settings. As in Java, the file overrides the command line.

@@ -327,7 +327,7 @@ mod tests {
     use crate::servers::query::AdminPort;
 
     fn admin() -> AdminPort {
-        AdminPort { port: 8080, security: oxkeeper_driver::Security::default() }
+        AdminPort::new(8080, oxkeeper_driver::Security::default())
     }
 
     fn servers() -> Vec<Server> {

@@ -202,7 +202,7 @@ mod tests {
         let names = servers("a:x,b");
         assert_eq!(names, ["a:x", "b:2181"]);
 
-        let admin = AdminPort { port: 1, security: oxkeeper_driver::Security::default() };
+        let admin = AdminPort::new(1, oxkeeper_driver::Security::default());
         let error = poll(&names[0], &admin, &mut Vec::new()).unwrap_err();
         assert_eq!(error.to_string(), "Invalid address a:x: expected host:port");
     }
@@ -234,7 +234,7 @@ mod tests {
                     stream.write_all(sample.as_bytes()).expect("an open connection");
                 }
             });
-            let admin = AdminPort { port: 0, security: oxkeeper_driver::Security::default() };
+            let admin = AdminPort::new(0, oxkeeper_driver::Security::default());
             let mut servers = [Server::new(name, admin)];
             poll_all(&mut servers);
             poll_all(&mut servers);
@@ -248,7 +248,7 @@ mod tests {
     fn unreachable_server_reports_the_error() {
         let mut servers = [Server::new(
             "127.0.0.1:1".to_owned(),
-            AdminPort { port: 1, security: oxkeeper_driver::Security::default() },
+            AdminPort::new(1, oxkeeper_driver::Security::default()),
         )];
         poll_all(&mut servers);
         assert_eq!(

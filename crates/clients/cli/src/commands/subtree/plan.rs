@@ -321,12 +321,16 @@ impl<'a> Plan<'a> {
 
         let acl_matches = entries.iter().zip(&node.acl).map(|(entry, wanted)| {
             let id = text::data(entry.id);
-            let user = wanted.id.split(':').next();
+            // Unlike Oxkeeper, ZooKeeper does not mask a login without a colon.
+            let is_masked = || {
+                id == oxkeeper_auth::mask_digest(&wanted.id)
+                    || id.strip_suffix(":x") == wanted.id.split(':').next()
+            };
             if entry.perms != wanted.perms || text::data(entry.scheme) != wanted.scheme {
                 AclMatch::Different
             } else if id == wanted.id {
                 AclMatch::Same
-            } else if wanted.scheme == "digest" && id.strip_suffix(":x") == user {
+            } else if wanted.scheme == "digest" && is_masked() {
                 AclMatch::Masked
             } else {
                 AclMatch::Different
