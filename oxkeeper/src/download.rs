@@ -228,8 +228,7 @@ fn read_json(response: Response<BufReader<Connection>>) -> Result<Value, Attempt
         }
         // ZooKeeper's texts name no remedy.
         (401, _) | (403, None | Some("Not authorized")) => {
-            "access denied; use --auth-file or --x509 for the superuser, or for a user with all \
-             permissions on /"
+            "access denied; use --auth-file or --x509 to authenticate as the superuser"
         }
         (_, Some(error)) => error,
         (429, _) => "rate limited by admin.rateLimiterIntervalInMS",

@@ -186,7 +186,7 @@ fn configuration_page() -> io::Result<Vec<u8>> {
 fn describe_option(page: &mut Roff, row: &OptionRow) {
     let mut notes = vec![row.kind.describe_allowed()];
     notes.extend((!row.unit.is_empty()).then(|| row.unit.to_owned()));
-    notes.extend((!row.default.is_empty()).then(|| format!("default {}", row.default)));
+    notes.extend(row.listed_default().map(|default| format!("default {default}")));
     notes.extend(
         match row.scope {
             Scope::File => Some("only in zoo.cfg"),

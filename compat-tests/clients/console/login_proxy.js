@@ -118,11 +118,11 @@ function speedUpPolling() {
 /** @type {(tab: Tab, name: string) => Promise<void>} */
 async function checkOwnLogin(tab, name) {
   await tab.createChild(name);
-  await tab.has('#note', 'Auth info is missing');
+  await tab.has('#note', 'Authentication is required');
 
   await tab.logIn('wrong');
   await tab.createChild(name);
-  await tab.has('#note', 'Not authorized');
+  await tab.has('#note', 'Permission denied by the ACL');
 
   await tab.logIn(OPS_PASSWORD);
   await tab.createChild(name);

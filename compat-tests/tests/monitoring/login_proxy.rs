@@ -36,7 +36,7 @@ pk12util -d sql:.pki/nssdb -i alice.p12 -W alice
 ops="digest:$("$OXKEEPER" digest 'ops:pä€ss'):cdrwa"
 "$OXKEEPER" cli -server "$SERVER" create /protected classified "$ops"
 "$OXKEEPER" cli -server "$SERVER" create /by-address classified ip:10.1.2.3:r
-"$OXKEEPER" cli -server "$SERVER" setAcl / "$ops,world:anyone:cdrw"
+"$OXKEEPER" cli -server "$SERVER" setAcl / "$ops,world:anyone:r"
 "#;
 
 /// Servers that the guide does not print. `PLAIN` is a careless proxy: it has no TLS, replaces

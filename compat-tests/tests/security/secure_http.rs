@@ -158,6 +158,29 @@ fn admin_server_authenticates_with_client_certificates() {
 }
 
 #[test]
+fn a_certificate_can_be_the_superuser_of_the_admin_server() {
+    for (superuser, status) in [("CN=client,O=Acme,C=DE", "200"), ("CN=other", "403")] {
+        let port = free_port();
+        let options = admin(port)
+            .line("admin.forceHttps", "true")
+            .line("admin.needClientAuth", "true")
+            .line("ssl.trustStore.location", &store("trust17.p12"))
+            .line("ssl.trustStore.password", "changeit")
+            .line("X509AuthenticationProvider.superUser", superuser);
+        let _server = Server::start(Subject::Oxkeeper, &options);
+
+        let (certificate, key) = (store("client.crt"), store("client.key"));
+        let tls = ["--insecure", "--cert", &certificate, "--key", &key];
+        let headers = ["-H", "Authorization: x509", "-H", "X-Forwarded-For: 192.0.2.2"];
+        for path in ["commands/snapshot?streaming=false", "api/node?path=/", "api/log_level"] {
+            let url = format!("https://localhost:{port}/{path}");
+            let (_, text) = curl(&[&tls[..], &headers].concat(), &url);
+            assert!(text.starts_with(&format!("HTTP/1.1 {status}")), "{superuser}, {path}: {text}");
+        }
+    }
+}
+
+#[test]
 fn metrics_are_served_over_tls() {
     let [plain, secured] = [free_port(), free_port()];
     let options = Options::test_defaults()

@@ -10,19 +10,20 @@ const OPENED: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the 
                       /metrics or the HTTP probes, set admin.enableServer=true instead";
 const BACKUPS: &str = "the AdminServer refuses snapshot and restore unless the caller connects to \
                        localhost and no ACL protects a znode from it. Let backup jobs authenticate \
-                       as the superuser. Or name them in the ACL of /, remove ADMIN from \
-                       world:anyone there, and set admin.snapshot.enabled=true \
-                       (docs/reference/access-control.md)";
+                       as the superuser (docs/reference/access-control.md)";
 const CONSOLE: &str = "the console, its API and top show znodes and clients only on localhost and \
                        to the superuser. If other machines or a proxy need them, set \
                        oxkeeper.console.enabled=true";
 const OPERATIONS: &str = "from other machines, operations such as log_level, move_leader and \
-                          shed_connections need the superuser, or a user named in the ACL of /";
+                          shed_connections need the superuser. With oxkeeper.admin.requireAuth, \
+                          local callers do too";
 const HIDDEN_PATHS: &str = "over HTTP, dump, watches and watches_by_path omit the paths that ACLs \
                             hide from the caller. Collectors that need them must authenticate";
 
 /// The first release of Oxkeeper that distinguishes local from remote callers.
 const FIRST_RESTRICTED: Release = Release(0, 9, 0);
+/// The first release in which an entry in the ACL of `/` does not replace the superuser.
+const FIRST_SUPERUSER_ONLY: Release = Release(0, 10, 0);
 
 /// `reports` is what the running servers have said. Without a ZooKeeper release in it,
 /// `oxkeeper.compatibleWith` is used instead.
@@ -42,24 +43,28 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
 
     let was_open = reports.replaced_oxkeeper.is_some_and(|release| release < FIRST_RESTRICTED);
     let is_reachable = admin.address.is_none_or(|address| !address.is_loopback());
-    // An explicit option helps only a caller whom the ACL of / names, so it does not end the warning.
     let had_snapshots = (was_open || zookeeper >= Some(Release(3, 9, 0)))
         && (admin.snapshot.is_enabled() || admin.restore.is_enabled());
+
+    let trusted_acl = reports.replaced_oxkeeper.is_some_and(|it| it < FIRST_SUPERUSER_ONLY);
+    let had_acl_backups = trusted_acl
+        && ([admin.snapshot, admin.restore].contains(&Exposure::Explicit)
+            || admin.snapshot.is_enabled() && admin.requires_auth);
 
     // These options make sense only for callers whom the defaults refuse.
     let has_superuser =
         config.access.super_digest.is_some() || config.security.x509_super_user.is_some();
-    let expects_named_backups =
-        admin.snapshot == Exposure::Implicit && admin.snapshot_requires_auth && !has_superuser;
+    let has_no_backup_user =
+        admin.snapshot.is_enabled() && admin.snapshot_requires_auth && !has_superuser;
     let expects_proxy = !admin.host_names.is_empty();
 
     [
-        (BACKUPS, had_snapshots || expects_named_backups),
+        (BACKUPS, had_snapshots || had_acl_backups || has_no_backup_user),
         (
             CONSOLE,
             admin.console == Exposure::Implicit && (expects_proxy || was_open && is_reachable),
         ),
-        (OPERATIONS, was_open && (is_reachable || expects_proxy) && !admin.requires_auth),
+        (OPERATIONS, trusted_acl && (is_reachable || expects_proxy || admin.requires_auth)),
         (HIDDEN_PATHS, was_open),
     ]
     .into_iter()
@@ -87,10 +92,13 @@ mod tests {
             ("", "3.9.7", &[BACKUPS]),
             ("", "3.8.4", &[]),
             ("oxkeeper.compatibleWith=3.9", "", &[]),
-            ("", "3.9.6-oxkeeper-0.9.0", &[]),
+            ("", "3.9.7-oxkeeper-0.10.0", &[]),
+            ("", "3.9.6-oxkeeper-0.9.0", &[OPERATIONS]),
+            ("admin.serverAddress=127.0.0.1", "3.9.6-oxkeeper-0.9.0", &[]),
+            (granted, "3.9.6-oxkeeper-0.9.0", &[BACKUPS, OPERATIONS]),
             ("", old, &[BACKUPS, CONSOLE, OPERATIONS, HIDDEN_PATHS]),
             ("admin.serverAddress=127.0.0.1", old, &[BACKUPS, HIDDEN_PATHS]),
-            (granted, old, &[BACKUPS, HIDDEN_PATHS]),
+            (granted, old, &[BACKUPS, OPERATIONS, HIDDEN_PATHS]),
             ("admin.snapshot.enabled=false\nadmin.restore.enabled=false", "3.9.7", &[]),
             ("oxkeeper.admin.hostNames=zk1.example.com", "", &[CONSOLE]),
             ("oxkeeper.admin.snapshot.requireAuth=true", "", &[BACKUPS]),

@@ -168,24 +168,35 @@ fn all_data_is_given_only_to_a_local_caller_who_gains_nothing() {
 }
 
 #[test]
-fn name_in_the_root_acl_counts_only_for_an_explicitly_enabled_command() {
+fn name_in_the_root_acl_gives_no_right_to_all_data() {
     for (options, expected) in [
         ("", [false, false]),
-        ("oxkeeper.admin.requireAuth=true", [false, false]),
         ("admin.snapshot.enabled=true", [true, false]),
         ("admin.restore.enabled=true", [false, true]),
     ] {
         let fixture = Fixture::start(options);
-        if !options.contains("requireAuth") {
-            assert_eq!(fixture.rights(REMOTE, MADE_UP), expected, "an open tree, {options}");
-        }
+        assert_eq!(fixture.rights(REMOTE, MADE_UP), expected, "an open tree, {options}");
 
         fixture.create("/a", CreateMode::PERSISTENT);
         fixture.set_acl("/a", "digest:other:hash:cdrwa");
         fixture.set_acl("/", "OPS:cdrwa,world:anyone:cdrwa");
         for place in [LOCAL, REMOTE] {
-            assert_eq!(fixture.rights(place, OPS), expected, "{options}");
-            assert_eq!(fixture.rights(place, MADE_UP), [false; 2], "{options}");
+            assert_eq!(fixture.rights(place, OPS), [false; 2], "{options}");
+            assert_eq!(fixture.rights(place, SUPER), [true; 2], "{options}");
+        }
+    }
+}
+
+#[test]
+fn require_auth_gives_all_data_only_to_the_superuser() {
+    for option in ["oxkeeper.admin.requireAuth", "oxkeeper.admin.snapshot.requireAuth"] {
+        let fixture = Fixture::start(&format!("{option}=true\nadmin.snapshot.enabled=true\n"));
+        fixture.set_acl("/", "OPS:cdrwa,world:anyone:cdrwa");
+
+        for place in [LOCAL, REMOTE] {
+            assert_eq!(fixture.rights(place, OPS), [false; 2], "{option}");
+            assert!(fixture.has_backup_warning(), "{option}");
+            assert_eq!(fixture.rights(place, SUPER), [true; 2], "{option}");
         }
     }
 }
@@ -249,11 +260,27 @@ fn console_is_opened_only_by_its_option() {
 }
 
 #[test]
-fn remote_operations_need_a_name_in_the_root_acl() {
+fn remote_operations_need_the_superuser() {
     let fixture = Fixture::start("");
     fixture.set_acl("/", "OPS:cdrwa,world:anyone:cdrwa");
     for request in ["POST /api/log_level", "GET /commands/stmk?traceMask=1"] {
-        assert_eq!([OPS, MADE_UP].map(|user| fixture.status(request, REMOTE, user)), [200, 403]);
+        assert_eq!([SUPER, OPS].map(|user| fixture.status(request, REMOTE, user)), [200, 403]);
+    }
+}
+
+#[test]
+fn metrics_name_top_level_znodes_only_to_a_caller_who_may_list_the_root() {
+    let fixture = Fixture::start("");
+    fixture.create("/tenant", CreateMode::PERSISTENT);
+    fixture.client.get("/tenant", false).unwrap();
+
+    for (acl, expected) in [("world:anyone:cdrwa", [true; 3]), ("OPS:cdrwa", [false, true, true])] {
+        fixture.set_acl("/", acl);
+        for request in ["GET /metrics", "GET /commands/monitor"] {
+            let pages = [ANONYMOUS, OPS, SUPER].map(|user| fixture.send(request, REMOTE, user).1);
+            assert!(pages.iter().all(|page| page.contains("write_per_namespace")), "{request}");
+            assert_eq!(pages.map(|page| page.contains("tenant")), expected, "{request}, {acl}");
+        }
     }
 }
 

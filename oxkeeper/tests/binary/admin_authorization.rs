@@ -45,7 +45,7 @@ fn run(line: &str) -> String {
 }
 
 #[test]
-fn every_modifying_request_needs_an_explicit_grant() {
+fn every_modifying_request_but_a_console_edit_needs_the_superuser() {
     let directory = tempfile::tempdir().unwrap();
     let port = free_port().unwrap();
     let options = format!(
@@ -60,13 +60,16 @@ fn every_modifying_request_needs_an_explicit_grant() {
     wait_until("readiness", || status(port, "GET /readyz", None) == 200);
 
     for request in MODIFYING_REQUESTS {
-        assert_eq!(status(port, request, None), 401, "{request}");
-        for stranger in ["digest ops:wrong", "ip"] {
-            assert_eq!(status(port, request, Some(stranger)), 403, "{request} as {stranger}");
+        let is_denied = |user| matches!(status(port, request, user), 401 | 403);
+        assert!(is_denied(None) && !is_denied(Some("digest super:secret")), "{request}");
+
+        if request.contains("/api/node") {
+            assert!(!is_denied(Some("digest ops:secret")), "{request}");
+            continue;
         }
-        for operator in ["digest ops:secret", "digest super:secret"] {
-            let status = status(port, request, Some(operator));
-            assert!(!matches!(status, 401 | 403), "{request} as {operator}: {status}");
+        assert_eq!(status(port, request, None), 401, "{request}");
+        for user in ["digest ops:secret", "digest super:wrong", "ip"] {
+            assert_eq!(status(port, request, Some(user)), 403, "{request} as {user}");
         }
     }
 

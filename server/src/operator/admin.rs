@@ -31,7 +31,7 @@ use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::refusal::Refusal;
 use crate::operator::views::Views;
 use crate::system::locks::unpoisoned;
-use authorization::{Denial, authorize, listing_identities};
+use authorization::{Denial, authorize, listing_identities, namespaces_for};
 use endpoint::Endpoint;
 use log::info;
 use operations::{
@@ -418,7 +418,9 @@ fn metrics(attached: Option<&AttachedServer>, request: &Request) -> Response {
         }
         Some(attached) => {
             let with_process_info = true;
-            metrics_page::render(attached.views.families(with_process_info), request)
+            let ids = listing_identities(attached, request);
+            let namespaces = namespaces_for(attached, ids.as_deref());
+            metrics_page::render(attached.views.families(with_process_info, namespaces), request)
         }
         None => metrics_page::render(prometheus::process(), request),
     }

@@ -7,7 +7,7 @@ use crate::clients::tasks::{FourLetterRequest, ReactorTask, TaskQueues};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::status::Status;
-use crate::operator::views::Views;
+use crate::operator::views::{Namespaces, Views};
 use log::warn;
 use oxkeeper_monitor::four_letter::{
     ChunkWriter, Command, ServerView, Whitelist, has_long_response, render,
@@ -121,9 +121,12 @@ impl FourLetterCommands {
         }
 
         self.apply_side_effects(request);
-        self.views.gather_as(command.view_parts(), Status::accepts_clients, |view| {
-            self.render(command, view)
-        })
+        self.views.gather_as(
+            command.view_parts(),
+            Status::accepts_clients,
+            Namespaces::Named,
+            |view| self.render(command, view),
+        )
     }
 
     /// Handles ClickHouse Keeper's leadership transfer commands, `rqld` and `ydld`.

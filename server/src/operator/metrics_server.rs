@@ -5,7 +5,7 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::https;
 use crate::operator::ports::{METRICS, SECURE_METRICS, Sockets};
-use crate::operator::views::Views;
+use crate::operator::views::{Namespaces, Views};
 use crate::system::locks::unpoisoned;
 use crate::tls::PortMode;
 use log::info;
@@ -116,7 +116,7 @@ impl Handler for MetricsServer {
 
         let views = unpoisoned(self.views.read()).clone();
         let families = match views {
-            Some(views) => views.families(self.process_info),
+            Some(views) => views.families(self.process_info, Namespaces::Named),
             None if self.process_info => prometheus::process(),
             None => Vec::new(),
         };

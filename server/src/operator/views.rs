@@ -38,6 +38,13 @@ use std::time::Instant;
 /// The number of most requested paths that a view lists.
 const BUSIEST_PATHS: usize = 100;
 
+/// Whether the metrics name the top-level znodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Namespaces {
+    Named,
+    Merged,
+}
+
 pub(super) struct Views {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
@@ -67,7 +74,7 @@ impl Views {
         parts: ViewParts,
         render: impl FnOnce(&ServerView<'_>) -> R,
     ) -> R {
-        self.gather_as(parts, Status::is_serving, render)
+        self.gather_as(parts, Status::is_serving, Namespaces::Named, render)
     }
 
     /// Returns whether the server is serving, which includes read-only mode.
@@ -76,19 +83,21 @@ impl Views {
         is_serving
     }
 
-    /// Works like [`Self::gather`], but the caller decides which statuses count as serving.
+    /// Works like [`Self::gather`], but the caller decides which statuses count as serving, and
+    /// whether znodes are named.
     pub(super) fn gather_as<R>(
         &self,
         parts: ViewParts,
         counts_as_serving: fn(Status) -> bool,
+        namespaces: Namespaces,
         render: impl FnOnce(&ServerView<'_>) -> R,
     ) -> R {
-        let reading = LazyCell::new(|| self.services.metrics.read());
+        let reading = LazyCell::new(|| self.reading(namespaces));
         let (mode, serving) = self.mode_and_is_serving(counts_as_serving);
 
         let gauges = match parts.metrics {
             true if !serving => GaugeValues::not_serving(),
-            true => self.gauges(mode),
+            true => self.gauges(mode, namespaces),
             false => GaugeValues::default(),
         };
         let families = match &self.services.config.operator.metrics {
@@ -138,6 +147,14 @@ impl Views {
         render(&view)
     }
 
+    fn reading(&self, namespaces: Namespaces) -> Reading {
+        let mut reading = self.services.metrics.read();
+        if namespaces == Namespaces::Merged {
+            reading.merge_namespaces();
+        }
+        reading
+    }
+
     /// Returns what `srvr` prints.
     fn statistics(&self, reading: &Reading, mode: Mode) -> Statistics {
         let mut statistics = Statistics::from_reading(reading);
@@ -162,13 +179,14 @@ impl Views {
     }
 
     /// Returns all metrics for Prometheus, whatever provider is configured.
-    pub(super) fn families(&self, process_info: bool) -> Vec<Family> {
+    pub(super) fn families(&self, process_info: bool, namespaces: Namespaces) -> Vec<Family> {
         let Self { services, dispatcher, .. } = self;
         // Histograms cost memory, so they are enabled by the first scrape.
         services.metrics.keep_all_distributions();
-        let reading = services.metrics.read();
+        let reading = self.reading(namespaces);
         let (mode, serving) = self.mode_and_is_serving(Status::is_serving);
-        let gauges = if serving { self.gauges(mode) } else { GaugeValues::not_serving() };
+        let gauges =
+            if serving { self.gauges(mode, namespaces) } else { GaugeValues::not_serving() };
 
         let mut families =
             services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());

@@ -197,7 +197,7 @@ fn repeats_client_option(row: &OptionRow) -> bool {
 
 /// Returns the Markdown for the columns Default, Effect and Values of an option's table row.
 fn cells(row: &OptionRow) -> String {
-    let default = if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
+    let default = row.listed_default().map_or_else(String::new, |default| format!("`{default}`"));
     let effect = row.effect.replace('|', "\\|");
     let note = match row.status {
         Status::EnsembleOnly(_) => Some("Ensemble only."),

@@ -11,9 +11,9 @@
 //! ```
 //!
 //! The fields are those of [`OptionRow`], in this order: `scope`, `kind`, the optional `default`,
-//! `unit`, `guide_title` and `secure_when`, and `status`. Most options only fill a field of the
-//! configuration, and have a setter: `Supported(Set(|c, v| ...))`. Code that needs an option for
-//! more than that names its [`Key`], the constant after `as`.
+//! `unit`, `guide_title`, `secure_when` and `widens_if_written`, and `status`. Most options only
+//! fill a field of the configuration, and have a setter: `Supported(Set(|c, v| ...))`. Code that
+//! needs an option for more than that names its [`Key`], the constant after `as`.
 //!
 //! The compiler checks that rows and keys match. `ByKey` without a key is an error, and so is a key
 //! whose type does not fit the row. A key that no code uses is reported as dead code.
@@ -44,6 +44,7 @@ macro_rules! options {
         scope: $scope:expr, kind: $kind:expr,
         $(default: $default:literal,)? $(unit: $unit:literal,)?
         $(guide_title: $guide_title:literal,)? $(secure_when: $secure_when:ident,)?
+        $(widens_if_written: $widens:literal,)?
         status: $status:expr,
     }) => {
         OptionRow {
@@ -51,6 +52,7 @@ macro_rules! options {
             $(unit: $unit,)?
             $(guide_title: Some($guide_title),)?
             $(secure_when: Some(SecureWhen::$secure_when),)?
+            $(widens_if_written: $widens,)?
             ..OptionRow::new($name, $effect, $scope, $kind, $status)
         }
     };

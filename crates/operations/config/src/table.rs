@@ -33,6 +33,8 @@ pub struct OptionRow {
     pub guide_title: Option<&'static str>,
     /// For a security setting, the values that enable it.
     pub secure_when: Option<SecureWhen>,
+    /// Whether writing `default` admits more callers than leaving the option unset.
+    pub widens_if_written: bool,
 }
 
 /// Where an option may be set. A key in zoo.cfg that is not a file-only option becomes the property
@@ -118,7 +120,14 @@ impl OptionRow {
             status,
             guide_title: None,
             secure_when: None,
+            widens_if_written: false,
         }
+    }
+
+    /// Returns the default for the reference, from which operators copy lines into zoo.cfg.
+    #[must_use]
+    pub fn listed_default(&self) -> Option<&'static str> {
+        (!self.default.is_empty() && !self.widens_if_written).then_some(self.default)
     }
 
     /// Panics if the row is read `ByKey` but defines no key constant, so that no code could read

@@ -15,6 +15,7 @@
 //! locked instruction. Rare events without a recorder go through [`Metrics::record`].
 
 pub mod histogram;
+mod namespaces;
 pub mod number;
 mod operations;
 pub mod paths;

@@ -41,7 +41,8 @@ Names without the prefix `oxkeeper_` are those of ZooKeeper 3.9, plus `op_count_
 Quantiles cover the time since a scrape at least ten minutes ago, or else since startup.
 Some metrics exist only in an ensemble, on the leader, or with
 rate limits. The `*_per_namespace` metrics have the label `key`. They cover the first 4,096 top-level
-znodes with names of at most 512 bytes, and the log warns about any others.
+znodes with names of at most 512 bytes, and the log warns about any others. If the caller may not
+list `/`, the AdminServer reports only their total, under the key `all`, and no quota limits.
 
 ## Alert thresholds
 

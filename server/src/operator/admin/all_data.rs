@@ -1,27 +1,25 @@
 //! Decides who may download or replace all data, with `snapshot` and `restore`.
 //!
-//! ZooKeeper asks only for all permissions on `/`. The default ACL gives those to any password, and
-//! lets any client name itself there. So the caller must also be one of these:
-//!
-//! - the superuser;
-//! - an identity that the ACL of `/` names, if the command is enabled explicitly;
-//! - a client that gains nothing, because no ACL keeps from it what the command reveals or replaces.
+//! ZooKeeper asks only for all permissions on `/`, which the default ACL gives to any password. So
+//! the caller must also be the superuser, or a client that gains nothing, because no ACL keeps from
+//! it what the command reveals or replaces.
 
 use super::AttachedServer;
-use super::authorization::{
-    ALL_PERMISSIONS, client_identities, is_granted, is_superuser, opens_to,
-};
+use super::authorization::{ALL_PERMISSIONS, client_identities, opens_to};
 use super::operations::Call;
 use crate::operator::refusal::Refusal;
-use oxkeeper_auth::{Identity, Schemes};
+use oxkeeper_auth::{Identity, Schemes, is_superuser};
 use oxkeeper_config::AdminConfig;
-use oxkeeper_monitor::admin::access::{Endpoint, Grant, Remote};
+use oxkeeper_monitor::admin::access::{Endpoint, Remote};
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::health::RefusedBackup;
 use oxkeeper_proto::{AclList, perms};
 use oxkeeper_tree::Tree;
 use std::io;
 use std::net::IpAddr;
+
+const REMEDY: &str = "authenticate as the superuser (DigestAuthenticationProvider.superDigest or \
+                      X509AuthenticationProvider.superUser in zoo.cfg)";
 
 /// What a request does with the data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +34,6 @@ pub(super) enum Effect {
 #[derive(Clone)]
 pub(super) struct Admission {
     command: AdminCommand,
-    grant: Grant,
     effect: Effect,
     caller: IpAddr,
     /// The identities that the ACLs must permit; `None` if the caller needs no permission.
@@ -47,7 +44,7 @@ impl Admission {
     /// Admits a request that has passed ZooKeeper's checks.
     ///
     /// # Errors
-    /// The caller is none of the three kinds. That also raises a health warning.
+    /// The caller is neither of the two kinds. That also raises a health warning.
     pub(super) fn new(
         config: &AdminConfig,
         call: &Call<'_>,
@@ -56,22 +53,24 @@ impl Admission {
     ) -> Result<Self, Refusal> {
         let &Call { attached, request, ids } = call;
         let services = &attached.services;
-        let Some(Remote::Superuser(grant)) = Endpoint::Command(command).rule().map(|it| it.remote)
-        else {
+        let remote = Endpoint::Command(command).rule().map(|rule| rule.remote);
+        let Some(Remote::SuperuserUnless(grant)) = remote else {
             return Err(Refusal::new(403, "Not authorized"));
         };
-        let mut this = Self { command, grant, effect, caller: request.peer.ip(), client_ids: None };
+        let mut this = Self { command, effect, caller: request.peer.ip(), client_ids: None };
 
-        if !opens_to(config, grant, request, ids) {
-            return Err(this.refuse(attached, "the caller did not connect to localhost"));
-        }
+        if !is_superuser(ids) {
+            if config.requires_auth || config.snapshot_requires_auth {
+                return Err(this.refuse(attached, "a requireAuth option admits only the superuser"));
+            }
+            if !opens_to(config, grant, request, ids) {
+                let reason = "the caller did not connect to localhost";
+                let option = grant.option();
+                let remedy =
+                    format!("{REMEDY}, or set {option}=true if no ACL restricts the caller");
+                return Err(this.refuse_with(attached, reason, remedy));
+            }
 
-        let is_named =
-            attached.dispatcher.tree().get("/").is_some_and(|root| {
-                services.schemes.grants_explicitly(root.acl(), perms::ALL, ids)
-            });
-        let is_trusted = is_superuser(ids) || (is_named && is_granted(config, grant));
-        if !is_trusted {
             let Some(client_ids) = client_identities(attached, request) else {
                 return Err(this.refuse(attached, "the client port would not admit the caller"));
             };
@@ -114,14 +113,15 @@ impl Admission {
     }
 
     fn refuse(&self, attached: &AttachedServer, reason: &'static str) -> Refusal {
-        let mut remedy = "authenticate as the superuser (DigestAuthenticationProvider.superDigest \
-                          in zoo.cfg). Or name the caller in the ACL of /, and remove ADMIN from \
-                          world:anyone there"
-            .to_owned();
-        let admin = attached.services.config.operator.admin.as_ref();
-        if !admin.is_some_and(|admin| is_granted(admin, self.grant)) {
-            remedy = format!("{remedy}, and set {}=true", self.grant.option());
-        }
+        self.refuse_with(attached, reason, REMEDY.to_owned())
+    }
+
+    fn refuse_with(
+        &self,
+        attached: &AttachedServer,
+        reason: &'static str,
+        remedy: String,
+    ) -> Refusal {
         let refusal = Refusal::new(403, format!("Not authorized: {reason}; {remedy}"));
 
         let services = &attached.services;

@@ -9,11 +9,12 @@
 use super::endpoint::{Action, Endpoint};
 use super::{AdminServer, AttachedServer, login_proxy};
 use crate::operator::https;
-use crate::operator::limits::can_read_path;
+use crate::operator::limits::{can_list_children, can_read_path};
 use crate::operator::refusal::Refusal;
+use crate::operator::views::Namespaces;
 use crate::tls::{self, ClientAuth, Family};
 use log::warn;
-use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
+use oxkeeper_auth::{AuthOutcome, Identity, add_identity, is_superuser};
 use oxkeeper_config::{AdminConfig, Exposure};
 use oxkeeper_monitor::admin::access::{Access, Grant, Remote, Rule};
 use oxkeeper_monitor::admin::commands::NOT_SERVING;
@@ -26,7 +27,9 @@ pub(super) const ALL_PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 const AUTH_MISSING: &str = "Auth info is missing for the command";
 const AUTH_FAILED: &str = "Not authenticated";
-const NAMED_ONLY: &str = "a remote caller must be the superuser, or be named in the ACL of /";
+const NOT_AUTHORIZED: &str = "Not authorized";
+const REMOTE_CALLER: &str = "a remote caller must be the superuser";
+const ANY_CALLER: &str = "oxkeeper.admin.requireAuth admits only the superuser";
 const CROSS_SITE: &str = "Cross-site request rejected. Use curl, or a link on this server's own \
                           pages. A proxy must pass the browser's host and port in Host or \
                           X-Forwarded-Host";
@@ -111,19 +114,16 @@ fn check_access(
             .filter(|attached| !attached.services.is_stopping())
             .ok_or_else(|| Refusal::new(503, "The server is starting or stopping."))
     };
-    let check_change = || match config.requires_auth {
-        true => check_operator(server()?, request, &mut Vec::new(), &ALL_PERMISSIONS, false),
-        false => Ok(()),
-    };
 
     match access {
         Access::Anybody | Access::Listing => {}
-        Access::Change => check_change()?,
+        Access::Change | Access::Operator | Access::SessionAdmin if config.requires_auth => {
+            check_superuser(server()?, request, ids).map_err(|it| it.with_remedy(ANY_CALLER))?;
+        }
+        Access::Change => {}
         Access::Client => *ids = caller_identities(server()?, request)?,
-        Access::Console => *ids = caller_identities(running_server()?, request)?,
-        Access::ConsoleEdit => {
+        Access::Console | Access::ConsoleEdit => {
             *ids = caller_identities(running_server()?, request)?;
-            check_change()?;
         }
         Access::Bridge => {
             let mut without_certificate = request.clone();
@@ -131,9 +131,9 @@ fn check_access(
             *ids = caller_identities(running_server()?, &without_certificate)?;
         }
         Access::AllData => *ids = check_snapshot_user(server()?, request)?,
-        Access::Operator => check_operator(server()?, request, ids, &ALL_PERMISSIONS, false)?,
+        Access::Operator => check_operator(server()?, request, ids, &ALL_PERMISSIONS)?,
         Access::SessionAdmin => {
-            check_operator(server()?, request, ids, &[perms::ADMIN], false).map_err(|refusal| {
+            check_operator(server()?, request, ids, &[perms::ADMIN]).map_err(|refusal| {
                 refusal.with_remedy("authenticate as a user with ADMIN permission on /.")
             })?;
         }
@@ -150,51 +150,39 @@ fn check_remote(
     ids: &mut Vec<Identity>,
 ) -> Result<(), Refusal> {
     match rule.remote {
-        Remote::Named if !request.is_local() => {
+        Remote::Superuser if !request.is_local() => {
             let attached = attached.ok_or_else(|| Refusal::new(503, NOT_SERVING))?;
-            let permissions: &[i32] = match rule.access {
-                Access::SessionAdmin => &[perms::ADMIN],
-                _ => &ALL_PERMISSIONS,
-            };
-            check_operator(attached, request, ids, permissions, true)
-                .map_err(|refusal| refusal.with_remedy(NAMED_ONLY))
+            check_superuser(attached, request, ids).map_err(|it| it.with_remedy(REMOTE_CALLER))
         }
         // `all_data` checks this later, so that ZooKeeper's refusals keep their status codes.
-        Remote::Superuser(_) if rule.access == Access::AllData => Ok(()),
-        Remote::Superuser(grant) if !opens_to(config, grant, request, ids) => Err(Refusal::new(
-            403,
-            format!(
-                "Znodes and clients are shown only on localhost and to the superuser. To show \
+        Remote::SuperuserUnless(_) if rule.access == Access::AllData => Ok(()),
+        Remote::SuperuserUnless(grant) if !opens_to(config, grant, request, ids) => {
+            Err(Refusal::new(
+                403,
+                format!(
+                    "Znodes and clients are shown only on localhost and to the superuser. To show \
                  them to other machines, set {}=true in zoo.cfg.",
-                grant.option()
-            ),
-        )),
-        Remote::Nothing | Remote::Named | Remote::Superuser(_) => Ok(()),
+                    grant.option()
+                ),
+            ))
+        }
+        Remote::Nothing | Remote::Superuser | Remote::SuperuserUnless(_) => Ok(()),
     }
 }
 
-/// Returns whether a caller meets [`Remote::Superuser`].
+/// Returns whether a caller meets [`Remote::SuperuserUnless`].
 pub(super) fn opens_to(
     config: &AdminConfig,
     grant: Grant,
     request: &Request,
     ids: &[Identity],
 ) -> bool {
-    request.is_local() || is_superuser(ids) || is_granted(config, grant)
-}
-
-/// Returns whether the option is explicitly true.
-pub(super) fn is_granted(config: &AdminConfig, grant: Grant) -> bool {
     let exposure = match grant {
         Grant::Console => config.console,
         Grant::Snapshot => config.snapshot,
         Grant::Restore => config.restore,
     };
-    exposure == Exposure::Explicit
-}
-
-pub(super) fn is_superuser(ids: &[Identity]) -> bool {
-    ids.contains(&Identity::super_user())
+    request.is_local() || is_superuser(ids) || exposure == Exposure::Explicit
 }
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
@@ -330,6 +318,24 @@ pub(super) fn listing_identities(
     })
 }
 
+/// Decides whether the metrics name the top-level znodes to a caller with these
+/// [`listing_identities`].
+pub(super) fn namespaces_for(attached: &AttachedServer, ids: Option<&[Identity]>) -> Namespaces {
+    let may_list =
+        |ids| can_list_children(&attached.services, &attached.dispatcher.tree(), ids, "/");
+    if ids.is_some_and(may_list) { Namespaces::Named } else { Namespaces::Merged }
+}
+
+/// Returns the identities that the header `Authorization` proves.
+///
+/// # Errors
+/// ZooKeeper's status and text for missing or wrong credentials.
+fn login(attached: &AttachedServer, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let authorization =
+        request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
+    authenticate(attached, request, authorization).ok_or_else(|| Refusal::new(401, AUTH_FAILED))
+}
+
 /// Returns the identities of a user of `snapshot` or `restore`, who needs all permissions on `/`.
 ///
 /// # Errors
@@ -338,75 +344,66 @@ fn check_snapshot_user(
     attached: &AttachedServer,
     request: &Request,
 ) -> Result<Vec<Identity>, Refusal> {
-    let authorization =
-        request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
+    let ids = login(attached, request)?;
     // ZooKeeper accepts no space in the credentials.
-    let ids = authenticate(attached, request, authorization)
-        .filter(|_| authorization.matches(' ').count() < 2)
-        .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
-    let admin = attached.services.config.operator.admin.as_ref();
-    let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth);
-    check_root_permissions(attached, &ids, &ALL_PERMISSIONS, requires_identity)?;
+    if request.header("authorization").is_some_and(|value| value.matches(' ').count() > 1) {
+        return Err(Refusal::new(401, AUTH_FAILED));
+    }
+
+    check_root_permissions(attached, &ids, &ALL_PERMISSIONS)?;
     Ok(ids)
 }
 
-/// Checks the user of an operation that needs these permissions on `/`. `ids` receives the
-/// authenticated identities even after a refusal, for the audit log. With `requires_identity`,
-/// entries for `world` do not count.
+/// Checks that the caller is the superuser. `ids` receives the authenticated identities even after
+/// a refusal, for the audit log.
+fn check_superuser(
+    attached: &AttachedServer,
+    request: &Request,
+    ids: &mut Vec<Identity>,
+) -> Result<(), Refusal> {
+    *ids = login(attached, request)?;
+    if is_superuser(ids) { Ok(()) } else { Err(Refusal::new(403, NOT_AUTHORIZED)) }
+}
+
+/// Checks the user of an operation that needs these permissions on `/`. `ids` is as in
+/// [`check_superuser`].
 ///
 /// # Errors
-/// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
+/// The user lacks a permission on `/`, or is neither the superuser nor one whom a client port
 /// would serve.
 fn check_operator(
     attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
     permissions: &[i32],
-    requires_identity: bool,
 ) -> Result<(), Refusal> {
-    let authorization =
-        request.header("authorization").ok_or_else(|| Refusal::new(401, AUTH_MISSING))?;
-    *ids = authenticate(attached, request, authorization)
-        .ok_or_else(|| Refusal::new(401, AUTH_FAILED))?;
+    *ids = login(attached, request)?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
     if !is_superuser(ids) {
         caller_identities(attached, request)?;
     }
-    check_root_permissions(attached, ids, permissions, requires_identity || is_only_address(ids))
+    check_root_permissions(attached, ids, permissions)?;
+
+    // Every caller has an address, so `ip` is no login unless the ACL has an entry for it.
+    let tree = attached.dispatcher.tree();
+    let acl = tree.get("/").map_or(&[][..], |root| root.acl());
+    let has_entry = |perm: &i32| attached.services.schemes.grants_explicitly(acl, *perm, ids);
+    let is_only_address = ids.iter().all(|identity| &*identity.scheme == "ip");
+    if is_only_address && !permissions.iter().all(has_entry) {
+        return Err(Refusal::new(403, NOT_AUTHORIZED));
+    }
+    Ok(())
 }
 
-/// Returns whether authentication proves nothing but the address, which every caller has.
-fn is_only_address(ids: &[Identity]) -> bool {
-    ids.iter().all(|identity| &*identity.scheme == "ip")
-}
-
-/// Checks permissions on `/`. With `requires_identity` or `oxkeeper.admin.requireAuth`, entries for
-/// `world` do not count.
 fn check_root_permissions(
     attached: &AttachedServer,
     ids: &[Identity],
     permissions: &[i32],
-    requires_identity: bool,
 ) -> Result<(), Refusal> {
-    let admin = attached.services.config.operator.admin.as_ref();
-    let requires_identity =
-        !is_superuser(ids) && (requires_identity || admin.is_some_and(|admin| admin.requires_auth));
-
     let tree = attached.dispatcher.tree();
-    let schemes = &attached.services.schemes;
     let root = tree.get("/").ok_or_else(|| Refusal::new(500, "Error occurred during auth"))?;
-    let has = |perm| {
-        if requires_identity {
-            schemes.grants_explicitly(root.acl(), perm, ids)
-        } else {
-            schemes.permits(root.acl(), perm, ids)
-        }
-    };
-    if permissions.iter().copied().all(has) {
-        Ok(())
-    } else {
-        Err(Refusal::new(403, "Not authorized"))
-    }
+    let has = |perm: &i32| attached.services.schemes.permits(root.acl(), *perm, ids);
+    if permissions.iter().all(has) { Ok(()) } else { Err(Refusal::new(403, NOT_AUTHORIZED)) }
 }
 
 /// Returns whether the caller [can read](can_read_path) a path. Lists leave out other paths.

@@ -2,7 +2,9 @@
 //! the common `ServerView` lacks: quorum state, system properties and the last snapshot.
 
 use super::AttachedServer;
+use super::authorization::namespaces_for;
 use super::listable::Listable;
+use crate::dispatch::status::Status;
 use oxkeeper_auth::Identity;
 use oxkeeper_monitor::admin::commands::{
     AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
@@ -30,7 +32,8 @@ impl AttachedServer {
             .filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
 
         let now = services.now();
-        self.views.gather(command.view_parts(), |server| {
+        let namespaces = namespaces_for(self, ids);
+        self.views.gather_as(command.view_parts(), Status::is_serving, namespaces, |server| {
             if command.requires_serving() && !server.serving {
                 return responses::failure(command.name(), NOT_SERVING);
             }

@@ -1,6 +1,6 @@
 //! Collects the gauges of `mntr` and `/metrics`.
 
-use super::Views;
+use super::{Namespaces, Views};
 use crate::operator::slices;
 use crate::system::locks::unpoisoned;
 use oxkeeper_kernel::resources;
@@ -24,7 +24,7 @@ struct Ensemble {
 }
 
 impl Views {
-    pub(super) fn gauges(&self, mode: Mode) -> GaugeValues {
+    pub(super) fn gauges(&self, mode: Mode, namespaces: Namespaces) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
 
         // The values that need other locks are read first, so that no other lock is taken while the
@@ -67,6 +67,9 @@ impl Views {
             self.add_ensemble(&mut gauges, ensemble, mode);
         }
         self.add_quotas(&mut gauges);
+        if namespaces == Namespaces::Merged {
+            gauges.merge_namespaces();
+        }
         gauges
     }
 

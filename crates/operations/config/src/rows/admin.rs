@@ -7,9 +7,11 @@ options! {
     introduction: "`admin.enableServer` and `admin.serverPort` are among the [common \
         options](#common-options).",
 
-    /// The address on which the AdminServer listens.
+    /// The address on which the AdminServer listens. If unset, all IPv4 and IPv6 addresses, or
+    /// loopback on a server without any configuration.
     "admin.serverAddress" as ADMIN_ADDRESS: String => {
         scope: FileOrProperty, kind: Host, default: "0.0.0.0", secure_when: Present,
+        widens_if_written: true,
         status: Supported(ByKey),
     }
 
@@ -47,21 +49,25 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().need_client_auth = v.bool())),
     }
 
-    /// Enables the command `snapshot`. An explicit `true` also admits [more
-    /// callers](access-control.md#snapshot-and-restore), such as users named in the ACL of `/`.
+    /// `false` disables the command `snapshot`. If unset, a remote caller must be the superuser.
+    /// `true` also admits [one who may read all data](access-control.md#snapshot-and-restore).
     "admin.snapshot.enabled" as ADMIN_SNAPSHOT: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        widens_if_written: true,
         status: Supported(ByKey),
     }
 
-    /// Enables the command `restore`. An explicit `true` has the same effect as for `snapshot`.
+    /// `false` disables the command `restore`. If unset, a remote caller must be the superuser.
+    /// `true` also admits one who may change all data.
     "admin.restore.enabled" as ADMIN_RESTORE: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        widens_if_written: true,
         status: Supported(ByKey),
     }
 
-    /// Restricts every AdminServer request that changes something, and `snapshot`, to the superuser
-    /// and to users named in the ACL of `/`, for local callers too. (Oxkeeper only.)
+    /// Restricts `snapshot` and every AdminServer request that changes something to the superuser,
+    /// for local callers too. Console edits still need only a login and the znode's ACL. (Oxkeeper
+    /// only.)
     "oxkeeper.admin.requireAuth" => {
         scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
         status: Supported(Set(|c, v| c.operator.admin_mut().requires_auth = v.bool())),
@@ -120,11 +126,12 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().log_level_enabled = v.bool())),
     }
 
-    /// Serves the console at `/` of the AdminServer. It shows znodes and clients only to [local
-    /// callers](access-control.md#local-callers) and the superuser, unless this is explicitly
-    /// `true`. (Oxkeeper only.)
+    /// `false` disables the console at `/` of the AdminServer. If unset, it shows znodes and clients
+    /// only to [local callers](access-control.md#local-callers) and the superuser. `true` opens it
+    /// to every caller. (Oxkeeper only.)
     "oxkeeper.console.enabled" as CONSOLE: bool => {
         scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        widens_if_written: true,
         status: Supported(ByKey),
     }
 

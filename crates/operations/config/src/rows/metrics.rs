@@ -24,9 +24,11 @@ options! {
         status: Supported(ByKey),
     }
 
-    /// The port of `/metrics`; 0 picks a free one.
+    /// The plaintext port of `/metrics`; 0 picks a free one. If unset, it is 7000, or closed if
+    /// `metricsProvider.httpsPort` is set.
     "metricsProvider.httpPort" as METRICS_HTTP_PORT: i64 => {
         scope: File, kind: PORT, default: "7000",
+        widens_if_written: true,
         status: Supported(ByKey),
     }
 

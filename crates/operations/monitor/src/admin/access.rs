@@ -25,22 +25,23 @@ pub enum Access {
     Anybody,
     /// Anybody, but the response has only the paths that the caller could list.
     Listing,
-    /// Anybody, or an operator under `oxkeeper.admin.requireAuth`.
+    /// Anybody, or the superuser under `oxkeeper.admin.requireAuth`.
     Change,
     /// A caller whom a client port would serve.
     Client,
     /// The same, while the server is neither starting nor stopping.
     Console,
-    /// [`Self::Console`] and [`Self::Change`]. The znode's ACL applies, too.
+    /// [`Self::Console`]. The handler demands credentials, and the znode's ACL applies.
     ConsoleEdit,
     /// [`Self::Console`] without the client certificate. That is the JMX bridge's, and would
     /// authorise anyone who can reach the bridge.
     Bridge,
     /// ZooKeeper's rule, any credentials with all permissions on `/`, and a right to all data.
     AllData,
-    /// An authenticated client with all permissions on `/`.
+    /// An authenticated client with all permissions on `/`, or the superuser under
+    /// `oxkeeper.admin.requireAuth`.
     Operator,
-    /// An authenticated client with ADMIN on `/`.
+    /// The same, but ADMIN on `/` is enough.
     SessionAdmin,
 }
 
@@ -48,10 +49,11 @@ pub enum Access {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remote {
     Nothing,
-    /// To be an operator whom the ACL of `/` names, or the superuser.
-    Named,
+    /// To be the superuser. The ACL of `/` cannot grant this, since by default any client may
+    /// change it.
+    Superuser,
     /// To be the superuser, unless this option is explicitly true.
-    Superuser(Grant),
+    SuperuserUnless(Grant),
 }
 
 /// An option that opens endpoints to more callers if it is explicitly true.
@@ -90,7 +92,6 @@ pub const RULES: &[Rule] = &[
             Route(R::Readyz),
             Route(R::Quorumz),
             Route(R::Health),
-            Route(R::Metrics),
             Route(R::Console),
             Route(R::ConsoleIndex),
             Command(C::Configuration),
@@ -103,7 +104,6 @@ pub const RULES: &[Rule] = &[
             Command(C::IsReadOnly),
             Command(C::LastSnapshot),
             Command(C::Leader),
-            Command(C::Monitor),
             Command(C::Observers),
             Command(C::Ruok),
             Command(C::ServerStats),
@@ -117,7 +117,13 @@ pub const RULES: &[Rule] = &[
         remote: Remote::Nothing,
     },
     Rule {
-        endpoints: &[Command(C::Dump), Command(C::Watches), Command(C::WatchesByPath)],
+        endpoints: &[
+            Route(R::Metrics),
+            Command(C::Monitor),
+            Command(C::Dump),
+            Command(C::Watches),
+            Command(C::WatchesByPath),
+        ],
         access: Access::Listing,
         remote: Remote::Nothing,
     },
@@ -132,17 +138,21 @@ pub const RULES: &[Rule] = &[
         access: Access::Change,
         remote: Remote::Nothing,
     },
-    Rule { endpoints: &[Command(C::SetTraceMask)], access: Access::Change, remote: Remote::Named },
-    Rule { endpoints: &[Route(R::LogLevel)], access: Access::Client, remote: Remote::Named },
+    Rule {
+        endpoints: &[Command(C::SetTraceMask)],
+        access: Access::Change,
+        remote: Remote::Superuser,
+    },
+    Rule { endpoints: &[Route(R::LogLevel)], access: Access::Client, remote: Remote::Superuser },
     Rule {
         endpoints: &[Post(R::LogLevel), Route(R::MoveLeader), Command(C::ShedConnections)],
         access: Access::Operator,
-        remote: Remote::Named,
+        remote: Remote::Superuser,
     },
     Rule {
         endpoints: &[Route(R::Disconnect), Route(R::EndSession)],
         access: Access::SessionAdmin,
-        remote: Remote::Named,
+        remote: Remote::Superuser,
     },
     Rule {
         endpoints: &[
@@ -159,22 +169,22 @@ pub const RULES: &[Rule] = &[
             Route(R::Consoles),
         ],
         access: Access::Console,
-        remote: Remote::Superuser(Grant::Console),
+        remote: Remote::SuperuserUnless(Grant::Console),
     },
     Rule {
         endpoints: &[Post(R::Node)],
         access: Access::ConsoleEdit,
-        remote: Remote::Superuser(Grant::Console),
+        remote: Remote::SuperuserUnless(Grant::Console),
     },
     Rule {
         endpoints: &[Command(C::Snapshot)],
         access: Access::AllData,
-        remote: Remote::Superuser(Grant::Snapshot),
+        remote: Remote::SuperuserUnless(Grant::Snapshot),
     },
     Rule {
         endpoints: &[Command(C::Restore)],
         access: Access::AllData,
-        remote: Remote::Superuser(Grant::Restore),
+        remote: Remote::SuperuserUnless(Grant::Restore),
     },
 ];
 
@@ -218,8 +228,8 @@ pub fn render_markdown() -> String {
         };
         let remote = match rule.remote {
             Remote::Nothing => "Nothing".to_owned(),
-            Remote::Named => "Superuser, or named".to_owned(),
-            Remote::Superuser(grant) => {
+            Remote::Superuser => "Superuser".to_owned(),
+            Remote::SuperuserUnless(grant) => {
                 format!("Superuser, or explicit `{}=true`", grant.option())
             }
         };

@@ -41,7 +41,7 @@ pub struct GaugeValues {
     /// Whether the server is not serving requests. Most gauges are then not exported.
     is_not_serving: bool,
     values: [Option<Value<'static>>; Gauge::ALL.len()],
-    sets: [BTreeMap<String, i64>; GaugeSet::ALL.len()],
+    pub(super) sets: [BTreeMap<String, i64>; GaugeSet::ALL.len()],
 }
 
 impl Default for GaugeValues {

@@ -7,8 +7,8 @@ use super::*;
 pub struct Reading {
     pub(super) counters: Vec<u64>,
     pub(super) summaries: Vec<SummaryReading>,
-    pub(super) summary_sets: Vec<Vec<(String, SummaryReading)>>,
-    pub(super) counter_sets: Vec<Vec<(String, u64)>>,
+    pub(in crate::metrics) summary_sets: Vec<Vec<(String, SummaryReading)>>,
+    pub(in crate::metrics) counter_sets: Vec<Vec<(String, u64)>>,
     /// Latency of all requests in ms, as `srvr` and `stat` print it.
     pub latency: SummaryReading,
     /// Packets received from clients.
