@@ -12,5 +12,6 @@ pub(crate) mod limit_metrics;
 pub(crate) mod line_ports;
 pub(crate) mod rate_limits;
 pub(crate) mod reactor;
+pub(crate) mod revocation;
 pub(crate) mod sasl_pool;
 pub(crate) mod tasks;

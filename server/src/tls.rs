@@ -20,11 +20,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The contexts whose files are polled.
 static WATCHED: Mutex<WatchedContexts> =
-    Mutex::new(WatchedContexts { contexts: Vec::new(), has_thread: false });
+    Mutex::new(WatchedContexts { contexts: Vec::new(), has_thread: false, client_check: None });
+
+/// Closes the client connections that the context of the client ports no longer trusts.
+type ClientCheck = Arc<dyn Fn(&Context) + Send + Sync>;
 
 struct WatchedContexts {
     contexts: Vec<Weak<Context>>,
     has_thread: bool,
+    client_check: Option<ClientCheck>,
 }
 
 /// The context of the client ports. For the TLS port of a `server.N` line, it is loaded when that
@@ -85,6 +89,11 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
         watched.has_thread = true;
     }
     Ok(context)
+}
+
+/// Has `check` called, on the polling thread, when changed files of the client ports are stable.
+pub(crate) fn set_client_check(check: ClientCheck) {
+    lock().client_check = Some(check);
 }
 
 /// Returns the contexts that are in use.
@@ -153,6 +162,11 @@ fn watch_files() {
         thread::sleep(POLL_INTERVAL);
         for context in &active_contexts() {
             reload(context);
+
+            if context.options().family() == Family::Client && context.has_just_settled() {
+                let check = lock().client_check.clone();
+                check.inspect(|check| check(context));
+            }
         }
     }
 }

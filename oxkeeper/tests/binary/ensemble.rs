@@ -89,6 +89,15 @@ impl Ensemble {
         self.running.clear();
     }
 
+    /// Returns the exit code and all output of a command in a server's directory.
+    pub(crate) fn run(&self, id: usize, arguments: &str) -> (i32, String) {
+        let mut command = Command::new(crate::binary());
+        let output =
+            command.args(arguments.split(' ')).current_dir(self.home(id)).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    }
+
     pub(crate) fn restore(&self, arguments: &str) {
         let mut command = Command::new(crate::binary());
         command.args(["restore", "--member", "--move-aside"]).args(arguments.split(' '));

@@ -1,20 +1,10 @@
 //! `status`, `preflight` and `reload` when open connections have outlived their certificates.
 
 use std::fs;
-use std::process::Command;
 
 use oxkeeper_testkit::wait_for;
 
 use crate::ensemble::Ensemble;
-
-/// Returns the exit code and all output of a command in a member's directory.
-fn run(ensemble: &Ensemble, id: usize, arguments: &str) -> (i32, String) {
-    let mut command = Command::new(crate::binary());
-    let output =
-        command.args(arguments.split(' ')).current_dir(ensemble.home(id)).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (output.status.code().unwrap(), text)
-}
 
 /// Installs a file of the certificates in `directory`.
 fn install(ensemble: &Ensemble, id: usize, directory: &str, file: &str) {
@@ -37,7 +27,7 @@ fn start(voters: usize, client_auth: &str) -> Ensemble {
     }
     for directory in ["old", "new"] {
         let arguments = format!("certs --member 127.0.0.1 --dir ../{directory}");
-        assert_eq!(run(&ensemble, 1, &arguments).0, 0);
+        assert_eq!(ensemble.run(1, &arguments).0, 0);
     }
     for id in 1..=voters {
         install(&ensemble, id, "old", "ca.pem");
@@ -51,7 +41,7 @@ fn start(voters: usize, client_auth: &str) -> Ensemble {
 
 fn await_status(ensemble: &Ensemble, text: &str) -> String {
     let status = format!("status --cluster {}", ensemble.address(1));
-    wait_for(text, || Some(run(ensemble, 1, &status).1).filter(|it| it.contains(text)))
+    wait_for(text, || Some(ensemble.run(1, &status).1).filter(|it| it.contains(text)))
 }
 
 fn is_leader(ensemble: &Ensemble, id: usize) -> bool {
@@ -61,7 +51,7 @@ fn is_leader(ensemble: &Ensemble, id: usize) -> bool {
 fn expect_refused_reload(ensemble: &Ensemble, leader: usize, reason: &str) {
     if cfg!(all(target_os = "linux", not(feature = "portable"))) {
         let arguments = format!("reload --pid {}", ensemble.pid(leader));
-        let (code, text) = run(ensemble, leader, &arguments);
+        let (code, text) = ensemble.run(leader, &arguments);
         assert!(code == 1 && text.contains(reason), "{text}");
         assert!(!text.contains("Restart") && is_leader(ensemble, leader), "{text}");
     }
@@ -72,7 +62,7 @@ fn rejected_certificates_of_the_other_voters_prevent_a_stop_until_they_are_renew
     let ensemble = start(3, "need");
     let leader = (1..=3).find(|id| is_leader(&ensemble, *id)).unwrap();
     let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    let preflight = || run(&ensemble, leader, "preflight --members ./zoo.cfg");
+    let preflight = || ensemble.run(leader, "preflight --members ./zoo.cfg");
 
     // A new certificate that is rejected does not replace the one that works.
     install(&ensemble, followers[0], "new", KEY_STORE);
@@ -149,7 +139,7 @@ fn with_hosts() -> Ensemble {
     let ensemble = Ensemble::new();
     ensemble.configure(1, 3, "");
     let arguments = "certs --dir ../certs --member 127.0.0.1 --member shop.test --member 192.0.2.1";
-    assert_eq!(run(&ensemble, 1, arguments).0, 0);
+    assert_eq!(ensemble.run(1, arguments).0, 0);
     ensemble
 }
 
@@ -170,10 +160,10 @@ fn a_member_does_not_start_if_the_others_must_reject_its_names() {
         ("127.0.0.1", &format!("{client_store}-192.0.2.1.pem"), false),
     ] {
         configure_host(&ensemble, 1, host, option);
-        let (code, text) = run(&ensemble, 1, "preflight --offline ./zoo.cfg");
+        let (code, text) = ensemble.run(1, "preflight --offline ./zoo.cfg");
         assert_eq!(code, if is_refused { 2 } else { 0 }, "{host} {option}: {text}");
         if is_refused {
-            let (code, text) = run(&ensemble, 1, "./zoo.cfg");
+            let (code, text) = ensemble.run(1, "./zoo.cfg");
             assert!(code == 2 && text.contains(REMEDY), "{text}");
         }
     }
@@ -184,9 +174,22 @@ fn a_member_does_not_start_if_the_others_must_reject_its_names() {
         let text = fs::read_to_string(&file).unwrap();
         fs::write(file, text.replace("server.1=127.0.0.1", &format!("server.1={own_host}")))
             .unwrap();
-        let (code, text) = run(&ensemble, 1, "preflight --offline ./zoo.cfg");
+        let (code, text) = ensemble.run(1, "preflight --offline ./zoo.cfg");
         assert_eq!(code, 0, "{own_host}: {text}");
     }
+}
+
+#[test]
+fn a_member_without_peers_starts_with_a_certificate_for_another_host() {
+    let mut ensemble = with_hosts();
+    let options = "standaloneEnabled=false\nsslQuorum=true\n\
+                   ssl.quorum.keyStore.location=../certs/member-shop.test.pem\n\
+                   ssl.quorum.trustStore.location=../certs/ca.pem";
+    ensemble.configure(1, 1, options);
+
+    ensemble.spawn(1);
+    assert!(is_leader(&ensemble, 1));
+    ensemble.expect(1, "hlth", "CN=shop.test");
 }
 
 #[test]
@@ -199,12 +202,12 @@ fn preflight_and_reload_refuse_to_begin_rejecting_a_running_member() {
     await_status(&ensemble, "(3 of 3 in sync)");
 
     configure_host(&ensemble, 1, "127.0.0.1", "");
-    let (code, text) = run(&ensemble, 1, "preflight --members ./zoo.cfg");
+    let (code, text) = ensemble.run(1, "preflight --members ./zoo.cfg");
     let is_problem = |line: &str| line.starts_with("PROBLEM") && line.contains("CN=shop.test");
     assert!(code == 1 && text.lines().any(is_problem) && text.contains(REMEDY), "{text}");
 
     if cfg!(all(target_os = "linux", not(feature = "portable"))) {
-        let (code, text) = run(&ensemble, 1, &format!("reload --pid {}", ensemble.pid(1)));
+        let (code, text) = ensemble.run(1, &format!("reload --pid {}", ensemble.pid(1)));
         assert!(code == 1 && text.contains("CN=shop.test") && text.contains(REMEDY), "{text}");
     }
 }

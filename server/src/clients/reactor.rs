@@ -63,7 +63,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, FrontStats, Sizes};
 use oxkeeper_replica::wire::request::Now;
 use ready::ReadyQueues;
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
@@ -407,6 +407,7 @@ impl Reactor {
                 }
                 ReactorTask::ChangePort(change) => self.change_port(now, change),
                 ReactorTask::Disconnect(kind) => self.disconnect_clients(front, kind),
+                ReactorTask::CloseUntrusted(chains) => self.close_untrusted(front, &chains),
                 ReactorTask::Respond { connection, text, unsent } => {
                     self.queue_command_response(now, connection, text, unsent)
                 }
@@ -472,6 +473,23 @@ impl Reactor {
             debug!("Closing the connection from {}: idle timeout", JavaAddress(connection.peer));
             self.recorder.add(Counter::SessionlessConnectionsExpired, 1);
             self.close(front, id.slot);
+        }
+    }
+
+    fn close_untrusted(&mut self, front: &mut Front, chains: &HashSet<Arc<[u8]>>) {
+        for slot in 0..self.connections.len() as u32 {
+            if let Some(connection) = &self.connections[slot as usize]
+                && let Some(layer) = connection.stream.encryption()
+                && chains.contains(layer.peer_chain())
+            {
+                warn!(
+                    "Closing the connection of session {} from {}: its certificate has been \
+                     revoked or is no longer trusted",
+                    front.session(slot),
+                    JavaAddress(connection.peer)
+                );
+                self.close(front, slot);
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use crate::dispatch::secure_port::SecurePortFailure;
 use oxkeeper_monitor::four_letter::Command;
 use oxkeeper_net::Queue;
 use oxkeeper_replica::front::SaslStep;
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
@@ -24,6 +25,8 @@ pub(crate) enum ReactorTask {
     ChangePort(PortChange),
     /// Closes the connections of a port that has been removed.
     Disconnect(PortKind),
+    /// Closes the TLS connections that have one of these certificate chains.
+    CloseUntrusted(Arc<HashSet<Arc<[u8]>>>),
     /// Sends the answer to a four-letter command, and closes the connection.
     Respond { connection: ConnectionId, text: Vec<u8>, unsent: UnsentResponse },
     /// Answers a client after a step of its SASL exchange.

@@ -5,7 +5,7 @@ use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
 use crate::clients::reactor::{InheritedConnection, Ports, Reactor, SharedReactor, Workers};
 use crate::clients::tasks::TaskQueues;
-use crate::clients::{rate_limits, sasl_pool};
+use crate::clients::{rate_limits, revocation, sasl_pool};
 use crate::disk::data_file_monitor;
 use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::session_log::{self, SessionRecorder};
@@ -295,7 +295,8 @@ pub(super) fn start_reactors(
         reactors.push((SharedReactor::new(reactor), poll));
     }
 
-    let running = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
+    let running: Vec<_> = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
+    revocation::watch(running.clone(), tasks.clone());
     for (number, (reactor, poll)) in (1..).zip(reactors) {
         let name = format!("NIOWorkerThread-{number}");
         threads.spawn(ShutdownStage::Reactors, &name, move || reactor.run(poll))?;

@@ -19,7 +19,7 @@ use oxkeeper_compat_tests::servers::subject::{
     Server, TemporaryDirectory, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::support::released::run_ok;
-use oxkeeper_testkit::ChildGuard;
+use oxkeeper_testkit::{ChildGuard, wait_until};
 
 use crate::reload::pause::PausedReload;
 use crate::reload::sessions::{connect, is_connected};
@@ -242,6 +242,22 @@ fn a_reload_closes_revoked_clients_even_if_the_crl_changes_after_the_check() {
     assert!(outcome.output.contains("2 connections kept, 2 closed"), "{outcome:?}");
     let [client, _, anonymous, unified, _] = &mut site.clients;
     assert_eq!([client, anonymous, unified].map(is_connected), [false, true, false]);
+}
+
+#[test]
+fn a_changed_crl_closes_revoked_clients_without_a_reload() {
+    let mut site = Site::start(|Standalone { server, .. }| {
+        let crl = write_crl(server, &[]);
+        configure(server, &[("ssl.revocationList.location", &crl)]);
+        reload(server);
+    });
+
+    write_crl(&site.standalone.server, &["client.crt"]);
+    let [client, tls12, anonymous, unified, plain] = &mut site.clients;
+    for revoked in [client, unified] {
+        wait_until("the disconnect", || !is_connected(revoked));
+    }
+    assert_eq!([tls12, anonymous, plain].map(is_connected), [true; 3]);
 }
 
 /// A repeated or skipped sequence number would fail the client's decryption.

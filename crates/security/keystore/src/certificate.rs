@@ -149,7 +149,13 @@ impl Certificate {
     /// As [`Self::matches_host`], but also by the JDK's rules, which ZooKeeper applies between
     /// members in its default FIPS mode.
     pub fn matches_member_host(&self, host: &str) -> bool {
-        self.hosts.matches_host(host) || self.hosts.matches_name_as_jdk(host)
+        self.hosts.matches_member_host(host)
+    }
+
+    /// As [`Self::matches_member_host`], but a wildcard counts only if one of `others` has it too.
+    pub fn matches_member_host_beside(&self, host: &str, others: &[Self]) -> bool {
+        let others: Vec<_> = others.iter().map(|other| &other.hosts).collect();
+        self.hosts.without_unshared_wildcards(&others).matches_member_host(host)
     }
 
     /// Whether an alternative name is an IP address.

@@ -67,9 +67,13 @@ impl Hosts {
             .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
     }
 
+    pub(crate) fn matches_member_host(&self, host: &str) -> bool {
+        self.matches_host(host) || self.matches_name_as_jdk(host)
+    }
+
     /// Whether a host name matches by the JDK's rules: the common name counts even beside IP
     /// addresses, and each label may have wildcards.
-    pub(crate) fn matches_name_as_jdk(&self, host: &str) -> bool {
+    fn matches_name_as_jdk(&self, host: &str) -> bool {
         if host.starts_with('[') || host.parse::<IpAddr>().is_ok() {
             return false;
         }
@@ -81,6 +85,19 @@ impl Hosts {
             pattern.split('.').count() == host.split('.').count()
                 && labels.all(|(pattern, label)| matches_label(pattern, label))
         })
+    }
+
+    /// Returns these hosts without the wildcards that none of `others` has too.
+    pub(crate) fn without_unshared_wildcards(&self, others: &[&Self]) -> Self {
+        let theirs = || others.iter().flat_map(|it| it.names.iter().chain(&it.common_name));
+        let is_kept = |name: &String| {
+            !name.contains('*') || theirs().any(|other| other.eq_ignore_ascii_case(name))
+        };
+
+        let mut hosts = self.clone();
+        hosts.names.retain(is_kept);
+        hosts.common_name = hosts.common_name.filter(is_kept);
+        hosts
     }
 
     pub(crate) fn has_address(&self) -> bool {

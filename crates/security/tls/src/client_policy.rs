@@ -1,5 +1,5 @@
-//! Decides whether a context would accept a client that another context has accepted, as the new
-//! binary must after a reload of the server.
+//! Decides whether a context would accept a client that was accepted earlier: by the old binary
+//! before a reload of the server, or before the trust store or the CRLs changed.
 //!
 //! Path validation is slow and separate, so that it can run in advance and once per chain. A
 //! *chain* is in the form that `RecordLayer::peer_chain` returns.
@@ -52,6 +52,13 @@ impl<'a> ClientPolicy<'a> {
         let Some(validator) = &self.validator else { return false };
         let Some((leaf, others)) = certificates.split_first() else { return false };
         validator.check(leaf, others, now(), CLIENT_AUTH).is_ok()
+    }
+
+    /// Returns whether an open connection with this chain may stay. Unlike [`Self::trusts`], this
+    /// ignores expiry and missing CRLs.
+    pub fn still_trusts(&self, chain: &[u8]) -> bool {
+        let certificates: Vec<_> = certificates(chain).map(CertificateDer::from).collect();
+        self.validator.as_ref().is_none_or(|it| it.still_trusts(&certificates, Role::Client))
     }
 
     /// Returns the positions of the trusted certificates that accepted chains have led to.

@@ -2,8 +2,8 @@
 //! or the quorum ports, and creates a [`Session`] for each connection.
 //!
 //! A reload reads the key stores, trust stores and CRLs that have changed, and replaces the active
-//! configuration. Established connections are not affected. To *dial* is to open an outgoing
-//! connection, and a *remark* is a warning for the log.
+//! configuration. `withdrawal` applies that to established connections. To *dial* is to open an
+//! outgoing connection, and a *remark* is a warning for the log.
 
 use crate::client_policy::ClientPolicy;
 use crate::configurations::Configurations;
@@ -18,6 +18,7 @@ use crate::self_check::{Chains, SelfCheck};
 use crate::session::{PortMode, Session};
 use crate::stores::Stores;
 use crate::trust::Validators;
+use crate::withdrawal::{SettledTrust, TrustWatch};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::pki_types::ServerName;
@@ -75,6 +76,7 @@ pub struct Context {
     own_hosts: Mutex<Vec<Vec<String>>>,
     /// The dialled members whose certificates do not match their hosts.
     rejected_members: RejectedMembers,
+    settled: Arc<SettledTrust>,
 }
 
 impl Context {
@@ -98,6 +100,7 @@ impl Context {
             problems,
             own_hosts: Mutex::default(),
             rejected_members: Arc::default(),
+            settled: Arc::default(),
         })
     }
 
@@ -133,7 +136,19 @@ impl Context {
         }
         // A file that has failed is reported even if other files were reloaded.
         let failure = outcomes.into_iter().find(|outcome| matches!(outcome, Reload::Failed(_)));
-        failure.unwrap_or(result)
+        let result = failure.unwrap_or(result);
+
+        let has_changed = !matches!(result, Reload::Unchanged);
+        self.settled.record_reload(has_changed, &self.current().validators);
+        result
+    }
+
+    /// Returns whether changed files have just become stable. A [`Session`] then checks its peer by
+    /// itself, but the owner of [`Records`](crate::Records) must ask
+    /// [`ClientPolicy::still_trusts`]. This is true after two reloads in a row, so that no
+    /// connection is missed on its way from a `Session` to that owner.
+    pub fn has_just_settled(&self) -> bool {
+        self.settled.is_fresh()
     }
 
     /// The chains that new connections present.
@@ -292,7 +307,7 @@ impl Context {
         let current = self.current();
         let configs = current.configurations.server.clone().expect("a context for accepting");
         let validator = current.validators[Role::Client as usize].clone();
-        self.expect_names(Session::accept(configs, validator, mode), Role::Client, names)
+        self.check_peer(Session::accept(configs, validator, mode), Role::Client, names)
     }
 
     /// Returns the rules by which this context now accepts clients.
@@ -315,24 +330,30 @@ impl Context {
         // name that is missing or invalid in DNS. Hostname verification uses `names` instead.
         let host =
             host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
-        self.expect_names(Session::dial(config, host), Role::Server, names)
+        self.check_peer(Session::dial(config, host), Role::Server, names)
     }
 
-    /// Makes the session reject a peer in this role whose certificate matches none of `names`,
-    /// unless hostname verification is disabled.
-    fn expect_names(&self, session: Session, role: Role, names: &[&str]) -> Session {
+    /// Makes the session reject a peer in this role whose certificate is withdrawn later, or matches
+    /// none of `names` unless hostname verification is disabled.
+    fn check_peer(&self, mut session: Session, role: Role, names: &[&str]) -> Session {
+        let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
+        if self.side != Side::Client {
+            session = session.with_watch(TrustWatch::new(self.settled.clone(), role, is_member));
+        }
         if !self.options.verifies_hostname(role) {
             return session;
         }
 
-        let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
         let peer = match role {
             _ if !is_member => Peer::Other,
             Role::Server => Peer::DialledMember(Arc::clone(&self.rejected_members)),
-            Role::Client => Peer::AcceptedMember(Arc::clone(&self.rejected_members)),
+            Role::Client => {
+                let own = self.chains().into_iter().filter_map(|chain| chain.into_iter().next());
+                Peer::AcceptedMember(Arc::clone(&self.rejected_members), own.collect())
+            }
         };
         let names = names.iter().map(|&name| name.to_owned()).collect();
-        session.with_hosts(ExpectedHosts { names, peer })
+        session.with_hosts(ExpectedHosts { names, peer, resolver: None })
     }
 
     fn current(&self) -> Arc<Current> {

@@ -33,12 +33,13 @@ mod stores;
 mod suites;
 mod trust;
 mod verify;
+mod withdrawal;
 
 pub use client_policy::ClientPolicy;
 pub use context::{Context, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
-pub use hostnames::HostnameMismatch;
+pub use hostnames::{HostnameMismatch, Resolver};
 pub use lifetime::{CredentialKind, Date, ValidityPeriod};
 pub use options::{ClientAuth, Family, Options};
 pub use oxkeeper_keystore::Certificate;

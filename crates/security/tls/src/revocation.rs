@@ -131,22 +131,26 @@ impl Revocations {
 
     /// Checks a validated path, from the leaf to the trust anchor, against the CRLs.
     ///
-    /// The CRLs must cover the leaf. Intermediate CAs need not be covered, because their CRL is
-    /// signed by a root, whose key is often kept offline.
-    pub(crate) fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
+    /// Intermediate CAs need not be covered by the CRLs, because their CRL is signed by a root,
+    /// whose key is often kept offline.
+    pub(crate) fn check(
+        &self,
+        path: &[&ParsedCertificate],
+        must_cover_leaf: bool,
+    ) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
             let certificate = pair[0];
             let issuer = pair[1];
-            let is_leaf = index == 0;
+            let must_cover = must_cover_leaf && index == 0;
 
             let mut lists =
                 self.lists.iter().filter(|list| list.is_signed_by_issuer(issuer)).peekable();
-            if is_leaf && lists.peek().is_none() {
+            if must_cover && lists.peek().is_none() {
                 return Err(Refusal::NoRevocationList(issuer.fields.subject()).into());
             }
             match Status::of(&certificate.x509, lists) {
                 Status::Revoked => return Err(CertificateError::Revoked.into()),
-                Status::Undetermined if is_leaf => {
+                Status::Undetermined if must_cover => {
                     return Err(Refusal::OutsideCrlScope(issuer.fields.subject()).into());
                 }
                 Status::Good | Status::Undetermined => {}
@@ -160,7 +164,7 @@ impl Revocations {
         }
     }
 
-    /// Whether a CRL revokes a certificate of the trust store.
+    /// Whether a CRL revokes a certificate that is trusted, or was.
     ///
     /// The CRL's signature is not verified here, because the certificate of its issuer may be
     /// unavailable. A self-issued root never counts as revoked: its serial number may equal that of

@@ -2,10 +2,11 @@
 //! plaintext and bytes to send.
 
 use crate::detect::{FirstBytes, first_bytes};
-use crate::hostnames::ExpectedHosts;
+use crate::hostnames::{ExpectedHosts, Resolver};
 use crate::lifetime::{Date, now};
 use crate::records::{KeySchedule, Records};
 use crate::trust::ChainValidator;
+use crate::withdrawal::TrustWatch;
 use oxkeeper_keystore::Certificate;
 use oxkeeper_net::fields::put_bytes;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
@@ -66,6 +67,14 @@ pub enum SessionError {
         /// The hosts of which the certificate should have matched one.
         wanted: Vec<String>,
     },
+    /// Only a wildcard in the peer's certificate matches a member, and nothing else shows that the
+    /// peer is one.
+    Wildcard {
+        /// Who the certificate is for.
+        subject: String,
+    },
+    /// A changed CRL or trust store rejects the certificate of the open session.
+    Withdrawn,
     /// The peer's certificate is not valid today.
     Dates {
         /// Who the certificate is for.
@@ -117,6 +126,15 @@ impl fmt::Display for SessionError {
                     "hostname verification failed: certificate {subject:?} matches none of the \
                      hosts {wanted:?}; add one to its subjectAltName"
                 )
+            }
+            Self::Wildcard { subject } => write!(
+                f,
+                "hostname verification failed: certificate {subject:?} matches a member only by a \
+                 wildcard that this server's certificate lacks, and the peer is not at that \
+                 member's address; if it is a member, add its host to its subjectAltName"
+            ),
+            Self::Withdrawn => {
+                f.write_str("the peer's certificate has been revoked or is no longer trusted")
             }
             Self::Dates { subject } => write!(
                 f,
@@ -186,6 +204,8 @@ pub struct Session {
     /// On a server, the validator of client certificates. `check_peer` asks it whether the validity
     /// period of a certificate matters.
     trust: Option<Arc<ChainValidator>>,
+    /// `None` in a client, whose files are not polled.
+    watch: Option<TrustWatch>,
 }
 
 impl Session {
@@ -202,6 +222,7 @@ impl Session {
             mode,
             waiting: Vec::new(),
             hosts: None,
+            watch: None,
         }
     }
 
@@ -216,11 +237,37 @@ impl Session {
             mode: PortMode::Tls,
             waiting: Vec::new(),
             hosts: None,
+            watch: None,
         }
     }
 
     pub(crate) fn with_hosts(self, hosts: ExpectedHosts) -> Self {
         Self { hosts: Some(hosts), ..self }
+    }
+
+    pub(crate) fn with_watch(self, watch: TrustWatch) -> Self {
+        Self { watch: Some(watch), ..self }
+    }
+
+    /// Lets a member with a wildcard certificate be recognised by its address. [`Self::receive`]
+    /// then calls `resolver` during the handshake.
+    #[must_use]
+    pub fn with_resolver(mut self, resolver: Resolver) -> Self {
+        if let Some(hosts) = &mut self.hosts {
+            hosts.resolver = Some(resolver);
+        }
+        self
+    }
+
+    /// Checks the peer's certificate again if the CRLs or the trust store have changed. Sending and
+    /// receiving do this too, so only a caller that wants to close an idle connection needs it.
+    ///
+    /// # Errors
+    /// The connection must be closed.
+    pub fn check_trust(&mut self) -> Result<(), SessionError> {
+        let chain = self.machine.common().peer_certificates().unwrap_or_default();
+        let is_kept = self.watch.as_mut().is_none_or(|watch| watch.keeps(chain));
+        if is_kept { Ok(()) } else { Err(SessionError::Withdrawn) }
     }
 
     /// Returns the state of the session.
@@ -246,6 +293,11 @@ impl Session {
         plain: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<Phase, SessionError> {
+        // This leaves the phase alone, since another thread may call `send` before the close.
+        if self.phase == Phase::Open {
+            self.check_trust()?;
+        }
+
         let plain_before = plain.len();
         let unsent_before = unsent.len();
 
@@ -282,6 +334,8 @@ impl Session {
     /// If the session is not open.
     pub fn send(&mut self, data: &[u8], unsent: &mut Vec<u8>) -> Result<(), SessionError> {
         assert!(matches!(self.phase, Phase::Open | Phase::Ended), "a session that is open");
+        self.check_trust()?;
+
         // A record holds up to 16 KiB of data, and adds at most 22 bytes in TLS 1.3 or 29 in TLS
         // 1.2. That overhead is rounded up to 32.
         let size = data.len() + (data.len() / 16_384 + 1) * 32;
@@ -442,12 +496,8 @@ impl Session {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
 
-        let Some(hosts) = &self.hosts else { return Ok(()) };
-        if hosts.admit(&peer) {
-            Ok(())
-        } else {
-            Err(SessionError::OtherHost { subject: peer.subject(), wanted: hosts.names.clone() })
-        }
+        self.check_trust()?;
+        self.hosts.as_ref().map_or(Ok(()), |hosts| hosts.admit(&peer))
     }
 
     fn write(

@@ -6,11 +6,12 @@
 
 use crate::context::Side;
 use crate::error::{Cause, OptionError, SUPPORTED_KEYS_HINT};
-use crate::key_selection::Purpose;
+use crate::key_selection::{CLIENT_AUTH, Purpose, SERVER_AUTH};
 use crate::lifetime::{CredentialKind, ValidityPeriod};
 use crate::options::StoreFile;
 use crate::refusal::{Refusal, is_supported_signature};
 use crate::revocation::Revocations;
+use crate::role::Role;
 use crate::schemes;
 use oxkeeper_keystore::{Certificate, algorithm_name};
 use oxkeeper_x509::{self as x509, Fault, PathError};
@@ -152,6 +153,30 @@ impl ChainValidator {
         leaf: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: i64,
+        purpose: Purpose,
+    ) -> Result<ParsedCertificate, Error> {
+        self.check_for(leaf, others, Occasion::Handshake { now }, purpose)
+    }
+
+    /// Returns whether the chain of an open connection is neither revoked nor untrusted. Without a
+    /// certificate there is no trust to lose.
+    pub(crate) fn still_trusts(&self, chain: &[CertificateDer<'_>], role: Role) -> bool {
+        let Some((leaf, others)) = chain.split_first() else { return true };
+        let purpose = if role == Role::Client { CLIENT_AUTH } else { SERVER_AUTH };
+        self.check_for(leaf, others, Occasion::OpenConnection, purpose).is_ok()
+    }
+
+    /// Returns whether a CRL lists the first certificate of a chain.
+    pub(crate) fn lists_leaf(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let leaf = chain.first().and_then(|der| ParsedCertificate::from_peer_der(der));
+        leaf.zip(self.revocations.as_ref()).is_some_and(|(leaf, lists)| lists.is_revoked(&leaf))
+    }
+
+    fn check_for(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        occasion: Occasion,
         (purpose, suits): Purpose,
     ) -> Result<ParsedCertificate, Error> {
         if others.len() >= MAX_CERTIFICATES {
@@ -171,7 +196,7 @@ impl ChainValidator {
 
         let others: Vec<ParsedCertificate> =
             others.iter().filter_map(|der| ParsedCertificate::from_peer_der(der)).collect();
-        let mut search = Search { trust: self, others: &others, now, steps: 0, refusal: None };
+        let mut search = Search { trust: self, others: &others, occasion, steps: 0, refusal: None };
         if !search.extend(&mut vec![&leaf]) {
             return Err(search.refusal.unwrap_or_else(|| CertificateError::UnknownIssuer.into()));
         }
@@ -209,6 +234,16 @@ impl ChainValidator {
     }
 }
 
+/// Why a chain is validated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    /// At a time in seconds since 1970.
+    Handshake { now: i64 },
+    /// The files have changed since the handshake. Expiry and a missing CRL are ignored, since they
+    /// would disconnect many peers at once, none of which an operator has rejected.
+    OpenConnection,
+}
+
 /// Tries each path from a leaf to an anchor whose names fit.
 ///
 /// AWS-LC alone would take the first issuer with a matching name, and never backtrack. That fails
@@ -217,7 +252,7 @@ struct Search<'a> {
     trust: &'a ChainValidator,
     /// What the peer has sent besides its own certificate.
     others: &'a [ParsedCertificate],
-    now: i64,
+    occasion: Occasion,
     /// The number of issuers tried so far, which [`MAX_STEPS`] limits.
     steps: usize,
     /// The most informative error of the failed paths; see `record_refusal`.
@@ -292,10 +327,20 @@ impl<'a> Search<'a> {
             return Err(Refusal::Key { subject: fields.subject(), algorithm }.into());
         }
 
+        let now = match self.occasion {
+            Occasion::Handshake { now } => now,
+            // The first moment at which the path was valid. The anchor's dates never count.
+            Occasion::OpenConnection => {
+                let issued = &path[..path.len() - 1];
+                issued.iter().map(|one| one.fields.not_before()).max().unwrap_or_default()
+            }
+        };
         let certificates: Vec<_> = path.iter().map(|one| &one.x509).collect();
-        x509::validate(&certificates, self.now)
-            .map_err(|PathError { index, fault }| refusal(&path[index].fields, fault, self.now))?;
-        self.trust.revocations.as_ref().map_or(Ok(()), |lists| lists.check(path))
+        x509::validate(&certificates, now)
+            .map_err(|PathError { index, fault }| refusal(&path[index].fields, fault, now))?;
+
+        let must_cover_leaf = self.occasion != Occasion::OpenConnection;
+        self.trust.revocations.as_ref().map_or(Ok(()), |lists| lists.check(path, must_cover_leaf))
     }
 }
 

@@ -11,11 +11,12 @@
 
 use super::handoff::{self, ChainStatus};
 use crate::clients::reactor::SharedReactor;
+use crate::clients::revocation::distinct_chains;
 use oxkeeper_net::Encrypted;
 use oxkeeper_replica::reload::Connection;
 use oxkeeper_tls::HANDOFF_FORMAT;
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The distinct certificate chains of the connected clients.
@@ -23,13 +24,7 @@ pub(super) struct ClientChains(Vec<Arc<[u8]>>);
 
 impl ClientChains {
     pub(super) fn collect(reactors: &[Arc<SharedReactor>]) -> Self {
-        let mut distinct = HashSet::new();
-        for reactor in reactors {
-            // Hashing takes longer than listing, so it does not hold up the reactor.
-            let chains = reactor.lock().peer_chains();
-            distinct.extend(chains.into_iter().filter(|chain| !chain.is_empty()));
-        }
-        Self(distinct.into_iter().collect())
+        Self(distinct_chains(reactors).into_iter().collect())
     }
 
     /// Returns the field `tls` of the check's input.

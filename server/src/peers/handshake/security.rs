@@ -1,11 +1,12 @@
 //! Loads the TLS and SASL settings for connections between servers.
 
 use super::sasl::QuorumSasl;
+use crate::peers::socket::names::look_up;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ensemble::LinkTlsOptions;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
-use std::net::{IpAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +83,9 @@ impl LinkTls {
     pub fn accept(&self, hosts: &[String], address: IpAddr) -> Session {
         let address = address.to_string();
         let names: Vec<&str> = hosts.iter().map(String::as_str).chain([&*address]).collect();
-        self.context.accept(self.mode, &names)
+        self.context.accept(self.mode, &names).with_resolver(|host| {
+            look_up(host, 0).unwrap_or_default().iter().map(SocketAddr::ip).collect()
+        })
     }
 }
 
@@ -100,8 +103,13 @@ pub(super) fn is_verified_by_default(config: &ServerConfig) -> bool {
 fn check_own_hostnames(config: &ServerConfig, context: &Context) -> Result<(), Failure> {
     let Some(ensemble) = &config.ensemble else { return Ok(()) };
 
+    let configs = ensemble.last_seen.iter().chain(&ensemble.static_config);
+    let mut members = configs.chain([&ensemble.config]).flat_map(|config| config.members.keys());
+    let has_peer = members.any(|sid| *sid != ensemble.my_id);
+
     // With `portUnification` alone, the members connect without TLS.
-    let mut is_mismatch_fatal = ensemble.options.tls.ssl_quorum && is_verified_by_default(config);
+    let mut is_mismatch_fatal =
+        has_peer && ensemble.options.tls.ssl_quorum && is_verified_by_default(config);
     for own in ensemble.own_addresses() {
         // A wildcard address does not reveal the name by which the other members dial this one. If
         // the certificate lacks that name, they report it.

@@ -340,3 +340,98 @@ fn incoming_peer_without_a_member_name_is_rejected() {
         assert_eq!(outcome.is_ok(), is_accepted, "{option:?} {host}");
     }
 }
+
+#[test]
+fn incoming_wildcard_needs_the_same_wildcard_or_the_members_address() {
+    let ca = TestCertificate::ca("root", None);
+    let with_host = |host: &str| {
+        let names = ["localhost", host].map(|name| SanType::DnsName(name.try_into().unwrap()));
+        let files = files_of(&ca);
+        files.write("key", &ca.issue_with("own", |it| it.subject_alt_names = names.into()).store());
+        member(&files, &[])
+    };
+    let resolve = |host: &str| match host {
+        "zk2.a.test" => vec![[192, 0, 2, 2].into()],
+        _ => vec![[192, 0, 2, 3].into()],
+    };
+
+    for (own, peer, source, is_accepted) in [
+        ("zk1.a.test", "zk2.a.test", "192.0.2.9", true),
+        ("zk1.a.test", "*.a.test", "192.0.2.9", false),
+        ("*.a.test", "*.a.test", "192.0.2.9", true),
+        ("*.b.test", "*.a.test", "192.0.2.9", false),
+        ("zk1.a.test", "*.a.test", "192.0.2.2", true),
+        // This is the address of a member that the wildcard does not match.
+        ("zk1.a.test", "*.a.test", "192.0.2.3", false),
+    ] {
+        let hosts = ["zk2.a.test", "zk3.b.test", source];
+        let mut accepted = with_host(own).accept(PortMode::Tls, &hosts).with_resolver(resolve);
+        let outcome = exchange(&mut accepted, &mut with_host(peer).dial(&["localhost"]), 4096);
+        assert_eq!(outcome.is_ok(), is_accepted, "{own} accepts {peer} from {source}");
+    }
+}
+
+#[test]
+fn fips_mode_does_not_disable_the_verification_of_members() {
+    let files = files_of(&TestCertificate::ca("root", None));
+    for fips_mode in ["true", "false"] {
+        let lookup = |name: &str| match name {
+            "fips-mode" => Some(fips_mode.to_owned()),
+            "ssl.quorum.keyStore.location" => Some(files.path("key").display().to_string()),
+            "ssl.quorum.trustStore.location" => Some(files.path("trust").display().to_string()),
+            _ => None,
+        };
+        let options = Options::read(Family::Quorum, &lookup).unwrap();
+        let context = Context::open(options, Side::Both).unwrap();
+
+        for (incoming, outgoing) in [("zk.test", "localhost"), ("localhost", "zk.test")] {
+            let mut accepted = context.accept(PortMode::Tls, &[incoming, "192.0.2.1"]);
+            let outcome = exchange(&mut accepted, &mut context.dial(&[outgoing]), 4096);
+            assert!(outcome.is_err(), "fips-mode={fips_mode}, {incoming}");
+        }
+    }
+}
+
+/// Returns whether a session that `server` has accepted survives a change of its files.
+fn survives(server: &Context, client: &Context, change: impl FnOnce()) -> bool {
+    let mut accepted = server.accept(PortMode::Tls, &["localhost"]);
+    exchange(&mut accepted, &mut client.dial(&["localhost"]), 4096).unwrap();
+
+    change();
+    for _ in 0..3 {
+        assert!(accepted.check_trust().is_ok(), "the files have not settled yet");
+        server.reload();
+    }
+    accepted.check_trust().is_ok()
+}
+
+#[test]
+fn settled_files_close_untrusted_clients_and_only_revoked_members() {
+    let root = TestCertificate::ca("root", None);
+    let middle = TestCertificate::ca("middle", Some(&root));
+    let other = TestCertificate::ca("other", None);
+    let peer = middle.issue("peer");
+    let peer_files = files_of(&root);
+    peer_files.write("key", &(peer.store() + &middle.pem()));
+    let client = member(&peer_files, &[]);
+    let unrevoked = root.revoke(&[]) + &middle.revoke(&[]);
+
+    for (change, file, content, keeps_client, keeps_member) in [
+        ("another CA is added", "trust", root.pem() + &other.pem(), true, true),
+        ("its CA is removed", "trust", other.pem(), false, true),
+        ("the trust store is broken", "trust", "garbage".to_owned(), true, true),
+        ("it is revoked", "crl", root.revoke(&[]) + &middle.revoke(&[&peer]), false, false),
+        ("its CA is revoked", "crl", root.revoke(&[&middle]) + &middle.revoke(&[]), false, true),
+        ("its CRL is missing", "crl", root.revoke(&[]), true, true),
+        ("its CRL is outdated", "crl", middle.crl(&[], 2021).pem().unwrap(), true, true),
+    ] {
+        for (side, expected) in [(Side::Server, keeps_client), (Side::Both, keeps_member)] {
+            let files = files_of(&root);
+            files.write("crl", &unrevoked);
+            let server = Context::open(options(&files, Family::Quorum, &[CRL]), side).unwrap();
+
+            let is_kept = survives(&server, &client, || files.write(file, &content));
+            assert_eq!(is_kept, expected, "{change}, {side:?}");
+        }
+    }
+}

@@ -17,6 +17,8 @@ const READ_BYTES: usize = 16 << 10;
 /// Before a connection is closed, its input is discarded for this long, and for this many reads.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_LINGER_READS: usize = 64;
+/// How often an idle TLS connection checks whether its client's certificate was revoked.
+const TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The socket of a connection, with its TLS session and its input buffer.
 pub(super) struct HttpStream<'a> {
@@ -42,6 +44,7 @@ impl HttpStream<'_> {
     pub(super) fn fill(&mut self, deadline: Instant) -> io::Result<bool> {
         let mut chunk = [0; READ_BYTES];
         loop {
+            self.wait_while_trusted(deadline)?;
             self.stream.set_read_timeout(Some(self.timeout_until(deadline)?))?;
             match self.stream.read(&mut chunk).inspect(|count| self.slot.record_transfer(*count)) {
                 Ok(0) => return Ok(false),
@@ -64,6 +67,26 @@ impl HttpStream<'_> {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// On a TLS connection, waits until the socket is readable.
+    ///
+    /// # Errors
+    /// The client stays idle, or its certificate is revoked meanwhile.
+    fn wait_while_trusted(&mut self, deadline: Instant) -> io::Result<()> {
+        let deadline = Instant::now() + self.timeout_until(deadline)?;
+        while let Some(session) = &mut self.tls {
+            session.check_trust().map_err(io::Error::other)?;
+
+            let timeout = self.timeout_until(deadline)?.min(TRUST_CHECK_INTERVAL);
+            self.stream.set_read_timeout(Some(timeout))?;
+            match self.stream.peek(&mut [0]).map_err(|error| (error.kind(), error)) {
+                Ok(_) => break,
+                Err((io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted, _)) => {}
+                Err((_, error)) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Decrypts received bytes into the buffer, and answers what belongs to the handshake.
