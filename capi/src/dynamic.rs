@@ -70,12 +70,21 @@ macro_rules! system_library {
 }
 pub(crate) use system_library;
 
-/// Loads the first of these files that exists. It is never unloaded.
+/// Returns the first of these files that the process has loaded, so that it does not get a second
+/// version of the library, or else loads the first that exists. It is never unloaded.
 pub(crate) fn open(files: &[&CStr]) -> Result<*mut c_void, String> {
+    // SAFETY: initialising these libraries has no conditions.
+    let load = |file: &CStr, flags| unsafe {
+        libc::dlopen(file.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL | flags)
+    };
+    let mut loaded = files.iter().map(|file| load(file, libc::RTLD_NOLOAD));
+    if let Some(library) = loaded.find(|library| !library.is_null()) {
+        return Ok(library);
+    }
+
     let mut error = String::new();
     for file in files {
-        // SAFETY: initialising these libraries has no conditions.
-        let library = unsafe { libc::dlopen(file.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
+        let library = load(file, 0);
         if !library.is_null() {
             return Ok(library);
         }

@@ -10,6 +10,7 @@
 //! In safety comments, "the caller's promise" is the `# Safety` section of the enclosing function.
 
 pub mod arguments;
+mod ca_file;
 pub mod completion;
 pub mod connection;
 pub mod constants;

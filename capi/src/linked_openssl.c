@@ -38,7 +38,13 @@ any_function oxkeeper_static_openssl(const char *name)
     FIND(X509_check_ip_asc);
     FIND(X509_STORE_new);
     FIND(X509_STORE_free);
-    FIND(X509_STORE_load_locations);
+    FIND(X509_STORE_add_cert);
+    FIND(X509_get_default_cert_file);
+    FIND(X509_get_default_cert_dir);
+    FIND(X509_free);
+    FIND(PEM_read_bio_X509_AUX);
+    FIND(BIO_new_mem_buf);
+    FIND(BIO_free);
     FIND(X509_STORE_set_flags);
     FIND(X509_STORE_CTX_new);
     FIND(X509_STORE_CTX_free);

@@ -5,6 +5,7 @@
 //! from the socket. If OpenSSL wrote to the socket itself, it could raise SIGPIPE in the
 //! application.
 
+use crate::ca_file;
 use crate::dynamic::system_library;
 use std::ffi::{CStr, CString, c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use std::io::{self, ErrorKind, Write};
@@ -26,7 +27,7 @@ const TLS1_2_VERSION: c_long = 0x303;
 const NO_PARTIAL_WILDCARDS: c_uint = 4;
 const PARTIAL_CHAIN: c_ulong = 0x80000;
 
-/// In an error code of OpenSSL 3, this bit means that the other bits are an errno.
+/// In an error code of OpenSSL 3 or later, this bit means that the other bits are an errno.
 const SYSTEM_ERROR: c_ulong = 1 << 31;
 
 /// The size of a TLS record, which is how much is read from OpenSSL at a time.
@@ -35,8 +36,8 @@ const RECORD_BYTES: usize = 16 << 10;
 type Pointer = *mut c_void;
 
 system_library! {
-    /// OpenSSL 3 or 1.1.
-    OpenSsl: oxkeeper_linked_openssl, &[c"libssl.so.3", c"libssl.so.1.1"], "libssl3 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)",
+    /// OpenSSL 3, 4 or 1.1.
+    OpenSsl: oxkeeper_linked_openssl, &[c"libssl.so.3", c"libssl.so.4", c"libssl.so.1.1"], "libssl3 or libssl4 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)",
     "-Wl,-u,TLS_client_method,-u,SSL_CTX_use_PrivateKey_file,-u,X509_verify_cert_error_string -lssl -lcrypto", {
         TLS_client_method: unsafe extern "C" fn() -> *const c_void,
         SSL_CTX_new: unsafe extern "C" fn(*const c_void) -> Pointer,
@@ -70,13 +71,19 @@ system_library! {
         X509_check_ip_asc: unsafe extern "C" fn(Pointer, *const c_char, c_uint) -> c_int,
         X509_STORE_new: unsafe extern "C" fn() -> Pointer,
         X509_STORE_free: unsafe extern "C" fn(Pointer),
-        X509_STORE_load_locations: unsafe extern "C" fn(Pointer, *const c_char, *const c_char) -> c_int,
+        X509_STORE_add_cert: unsafe extern "C" fn(Pointer, Pointer) -> c_int,
         X509_STORE_set_flags: unsafe extern "C" fn(Pointer, c_ulong) -> c_int,
         X509_STORE_CTX_new: unsafe extern "C" fn() -> Pointer,
         X509_STORE_CTX_free: unsafe extern "C" fn(Pointer),
         X509_STORE_CTX_init: unsafe extern "C" fn(Pointer, Pointer, Pointer, Pointer) -> c_int,
         X509_STORE_CTX_set_default: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
         X509_verify_cert: unsafe extern "C" fn(Pointer) -> c_int,
+        X509_get_default_cert_file: unsafe extern "C" fn() -> *const c_char,
+        X509_get_default_cert_dir: unsafe extern "C" fn() -> *const c_char,
+        X509_free: unsafe extern "C" fn(Pointer),
+        PEM_read_bio_X509_AUX: unsafe extern "C" fn(Pointer, Pointer, Pointer, Pointer) -> Pointer,
+        BIO_new_mem_buf: unsafe extern "C" fn(*const c_void, c_int) -> Pointer,
+        BIO_free: unsafe extern "C" fn(Pointer) -> c_int,
         BIO_s_mem: unsafe extern "C" fn() -> *const c_void,
         BIO_new: unsafe extern "C" fn(*const c_void) -> Pointer,
         BIO_read: unsafe extern "C" fn(Pointer, Pointer, c_int) -> c_int,
@@ -88,6 +95,29 @@ system_library! {
 }
 
 impl OpenSsl {
+    /// Adds a certificate in PEM form to a store. Returns false if it is unreadable.
+    ///
+    /// # Safety
+    /// `store` is valid.
+    unsafe fn trust(&self, store: Pointer, pem: &str) -> bool {
+        let null = ptr::null_mut();
+        // SAFETY: the caller's promise. `pem` outlives the buffer, the store takes its own reference
+        // to the certificate, and null may be freed.
+        unsafe {
+            let buffer = (self.BIO_new_mem_buf)(pem.as_ptr().cast(), pem.len() as c_int);
+            if buffer.is_null() {
+                return false;
+            }
+
+            let certificate = (self.PEM_read_bio_X509_AUX)(buffer, null, null, null);
+            let is_added =
+                !certificate.is_null() && (self.X509_STORE_add_cert)(store, certificate) == 1;
+            (self.X509_free)(certificate);
+            (self.BIO_free)(buffer);
+            is_added
+        }
+    }
+
     /// Returns the reason of the last failure on this thread.
     fn reason(&self) -> String {
         // SAFETY: the text is a constant.
@@ -220,10 +250,21 @@ impl LegacyCheck {
         }
         Err(failure(format!(
             "certificate verify failed: hostname mismatch: the certificate is not for {}, and its \
-             CA is not in {}",
+             CA is not in {}, or only as part of the system's CAs. Add the host to the \
+             certificate, or give a CA file with only your CA",
             self.host,
             self.ca_file.to_string_lossy()
         )))
+    }
+
+    /// Returns the certificates of the CA file for which no name is required.
+    fn own_cas(&self, openssl: &OpenSsl) -> Vec<String> {
+        // SAFETY: both texts are constants.
+        let (file, directories) = unsafe {
+            let file = CStr::from_ptr((openssl.X509_get_default_cert_file)());
+            (file, CStr::from_ptr((openssl.X509_get_default_cert_dir)()))
+        };
+        ca_file::own_certificates(&self.ca_file, file, directories)
     }
 
     /// Verifies the chain again, without the system's CAs.
@@ -237,7 +278,7 @@ impl LegacyCheck {
             let context = (openssl.X509_STORE_CTX_new)();
             let is_verified = !store.is_null()
                 && !context.is_null()
-                && (openssl.X509_STORE_load_locations)(store, self.ca_file.as_ptr(), ptr::null()) == 1
+                && self.own_cas(openssl).iter().all(|pem| openssl.trust(store, pem))
                 // The file may have just an intermediate CA, whose root the system trusts.
                 && (openssl.X509_STORE_set_flags)(store, PARTIAL_CHAIN) == 1
                 && (openssl.X509_STORE_CTX_init)(context, store, leaf, chain) == 1

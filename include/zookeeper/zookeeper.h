@@ -300,7 +300,8 @@ typedef void (*log_callback_fn)(const char *message);
 ZOOAPI zhandle_t *zookeeper_init(const char *host, watcher_fn fn, int recv_timeout, const clientid_t *clientid,
                                  void *context, int flags);
 #ifdef HAVE_OPENSSL_H
-/* cert: "ca,cert,key,password" or "ca". Trusts the system's CAs too. Verifies the host name unless ca is the issuer. */
+/* cert: "ca,cert,key,password" or "ca". Trusts the system's CAs too. Verifies the host name unless ca is the issuer.
+   If ca has most of the system's CAs, only its other CAs waive the host name. */
 ZOOAPI zhandle_t *zookeeper_init_ssl(const char *host, const char *cert, watcher_fn fn, int recv_timeout,
                                      const clientid_t *clientid, void *context, int flags);
 #endif
