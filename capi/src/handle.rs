@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 use std::time::{Duration, Instant};
 
 /// The version that the headers name.
-pub const VERSION: &CStr = c"3.9.6";
+pub const VERSION: &CStr = c"3.9.7";
 
 /// The part of a handle that the threads of the engine share.
 pub struct SharedState {

@@ -2,6 +2,6 @@
 #ifndef ZOOKEEPER_VERSION_H_
 #define ZOOKEEPER_VERSION_H_
 
-#define ZOO_VERSION "3.9.6"
+#define ZOO_VERSION "3.9.7"
 
 #endif

@@ -382,7 +382,7 @@ pub(crate) fn purge_old_files(
 }
 
 fn version_info(_: &[String]) -> Result<u8, Failure> {
-    // `3.9.6-<revision>, built on <date>`; the class prints release and date.
+    // `3.9.7-<revision>, built on <date>`; the class prints release and date.
     let full = version::full();
     let built = full.split_once(", built on ").map_or("", |(_, date)| date);
     say!("Apache ZooKeeper, version {} {built}", version::ZOOKEEPER);

@@ -159,7 +159,7 @@ fn debian_packages_pass_lintian() {
         .expect("the server's package");
     let fields = run_ok("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
     for expected in [
-        "Provides: zookeeper (= 3.9.6), zookeeperd",
+        "Provides: zookeeper (= 3.9.7), zookeeperd",
         "Conflicts: zookeeper, zookeeperd",
         "Replaces: zookeeper, zookeeperd",
     ] {
@@ -711,7 +711,7 @@ fn assert_runs_in_chroot(image: &Path) {
     fs::write(root.join("conf/zoo.cfg"), configured.replace("777", "778")).expect("writable");
     let version =
         run(enter(&["/docker-entrypoint.sh", "zkServer.sh", "version"]), &workspace(), "");
-    assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.6"), "{version:?}");
+    assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.7"), "{version:?}");
     assert!(fs::read_to_string(root.join("conf/zoo.cfg")).expect("there").contains("778"));
 }
 
@@ -793,11 +793,11 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     let licences = run_ok("rpm", &["-qp", "--qf", "%{LICENSE}", text(package)]);
     assert!(licences.contains("AND BSD-3-Clause AND ISC AND MIT"), "{licences}");
     let provided = run_ok("rpm", &["-qp", "--provides", text(libs), text(devel)]);
-    for expected in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.6"] {
+    for expected in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.7"] {
         assert!(provided.contains(expected), "{expected}: {provided}");
     }
     let provided = run_ok("rpm", &["-qp", "--provides", text(package)]);
-    assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
+    assert!(provided.contains("zookeeper-server = 3.9.7"), "{provided}");
     // rpm's scripts would create this user.
     fs::create_dir(root.join("etc")).expect("writable");
     fs::write(root.join("etc/passwd"), "zookeeper:x:990:990::/:\n").expect("writable");
@@ -820,7 +820,7 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     assert_notices(&licences.join("oxkeeper-libs"), LIBRARY_NOTICES);
     assert_notices(&licences.join("oxkeeper-devel"), LIBRARY_NOTICES);
     let version = run_command(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
-    assert!(version.output.contains("Apache ZooKeeper 3.9.6"), "{version:?}");
+    assert!(version.output.contains("Apache ZooKeeper 3.9.7"), "{version:?}");
     for expected in [
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",

@@ -14,6 +14,16 @@
 //! | CVE-2025-58457: `snapshot` and `restore` need too few permissions | `cve_2025_58457_each_permission_allows_only_its_operations` (`cves.rs`), `root_acl_controls_access_to_snapshots` (`admin_server.rs`) |
 //! | CVE-2026-24281: reverse DNS proves a host name | `hostname_verification_ignores_reverse_dns` (`crates/security/tls/tests/tls/sessions.rs`) |
 //! | CVE-2026-24308: passwords in the log | `cve_2026_24308_secrets_are_not_logged` (`cves.rs`); of clients: `debug_output_contains_no_password` (`crates/clients/driver/tests/driver/security.rs`) |
+//! | CVE-2026-59739: `setWatches` shows hidden paths | `watch_events_replayed_by_set_watches_obey_acls` (`authorization.rs`) |
+//! | CVE-2026-59969: FIPS mode skips the members' host names | `fips_mode_does_not_disable_the_verification_of_members` (`crates/security/tls/tests/tls/quorum.rs`) |
+//! | CVE-2026-79993: `deleteContainer` ignores ACLs | `cve_2026_79993_a_client_cannot_send_delete_container` (`cves.rs`) |
+//! | CVE-2026-84439: forged fields in the audit log | `control_characters_from_clients_are_escaped_in_logs_and_reports` (`authorization.rs`) |
+//! | CVE-2026-84501: forged log lines by the scheme `ensemble` | `client_cannot_inject_log_lines` (`cves.rs`) |
+//! | CVE-2026-100235: writes overtake an uncommitted `setACL` | `cve_2026_100235_writes_obey_an_uncommitted_acl` (`cves.rs`) |
+//! | CVE-2026-100252: a SASL client chooses its identity | `client_cannot_choose_its_identity_with_an_authorization_id` (`crates/security/sasl/tests/sasl/authentication.rs`) |
+//! | CVE-2026-100300: invalid quota data stops the server | `cve_2026_100300_server_survives_invalid_quota_data` (`cves.rs`) |
+//! | CVE-2026-100302: a `multiRead` exhausts the memory | `an_oversized_multi_read_fails_its_last_operations` (`protocol/overload.rs`) |
+//! | CVE-2026-115448: a deep tree prevents snapshots | `cve_2026_115448_a_deep_tree_is_saved_and_loaded` (`cves.rs`) |
 //! | ZOOKEEPER-4958: hosts of clients are not checked with `ssl.authProvider` | `client_host_names_are_verified_with_any_auth_provider` (`server/tests/server/tls.rs`) |
 //! | ZOOKEEPER-5059: authentication leaks threads | `kerberos_logins_leak_no_threads_or_descriptors` (`kerberos_tokens.rs`) |
 //! | identities belong to the connection; failed SASL returns a null token | `secure_clients.rs` |
@@ -25,18 +35,21 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::clients::client::Client;
 use oxkeeper_compat_tests::clients::connection::{
     ConnectRequest, ConnectResponse, Connection, ReceiveError,
 };
+use oxkeeper_compat_tests::clients::http;
 use oxkeeper_compat_tests::clients::mask::session_password;
 use oxkeeper_compat_tests::clients::wire::{Request, Writer, acl, multi_errors, op, open, request};
 use oxkeeper_compat_tests::comparisons::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::servers::ensemble::POLL;
 use oxkeeper_compat_tests::servers::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port,
 };
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 
+const UNIMPLEMENTED: i32 = -6;
 const NO_AUTH: i32 = -102;
 /// The digest id of `u` with the password `p`.
 const DIGEST_ID: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
@@ -260,6 +273,100 @@ fn cve_2026_24308_secrets_are_not_logged() {
     }
 }
 
+#[test]
+fn cve_2026_79993_a_client_cannot_send_delete_container() {
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    let mut owner = Client::connect(server.address());
+    owner.add_digest_auth("u:p");
+    let private = [acl(31, "digest", DIGEST_ID)];
+    owner.call_ok(&request::create_acl("/p", &private));
+    owner.call_ok(&request::create_acl("/p/plain", &private));
+    owner.call_ok(&request::create_as(op::CREATE_CONTAINER, "/p/container", None, &private, 4));
+
+    for path in ["/p/plain", "/p/container"] {
+        // ZooKeeper's releases differ in whether the path has a length.
+        for body in [Writer::new().raw(path.as_bytes()), Writer::new().string(path)] {
+            let mut client = ScriptRunner::begin(server.address());
+            client.connect("stranger");
+            let request = Request::raw(op::DELETE_CONTAINER, "deleteContainer", body);
+            assert_eq!(error(&mut client, "stranger", &request), UNIMPLEMENTED);
+        }
+        assert!(owner.exists(path), "{path}");
+    }
+}
+
+#[test]
+fn cve_2026_100235_writes_obey_an_uncommitted_acl() {
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
+    client.connect("a");
+    client.call("a", &request::create("/p", ""));
+    client.call("a", &request::create("/p/child", ""));
+
+    let requests = [
+        request::set_acl("/p", &[acl(1, "world", "anyone")], -1),
+        request::set_data("/p", Some(b"x"), -1),
+        request::create("/p/new", ""),
+        request::delete("/p/child", -1),
+        request::set_acl("/p", &open(), -1),
+    ];
+    let replies = client.pipeline("a", &requests).into_iter();
+    let errors: Vec<i32> = replies.map(|reply| reply.expect("a reply").header.error).collect();
+    assert_eq!(errors, [0, NO_AUTH, NO_AUTH, NO_AUTH, NO_AUTH]);
+}
+
+#[test]
+fn cve_2026_100300_server_survives_invalid_quota_data() {
+    let options = Options::test_defaults().line("enforceQuota", "true").line("snapCount", "4");
+    let mut server = Server::start(Subject::Oxkeeper, &options);
+    let mut client = Client::connect(server.address());
+    let values = [None, Some(""), Some("count"), Some("count=x,bytes="), Some("=,;=9e99")];
+
+    for (index, value) in values.into_iter().enumerate() {
+        let quota = format!("/zookeeper/quota/q{index}");
+        client.call_ok(&request::create(&format!("/q{index}"), ""));
+        client.call_ok(&request::create(&quota, ""));
+        for name in ["zookeeper_limits", "zookeeper_stats"] {
+            let path = format!("{quota}/{name}");
+            client.call(&request::create(&path, "count=9,bytes=9"));
+            client.call(&request::set_data(&path, value.map(str::as_bytes), -1));
+            client.call(&request::create(&format!("/q{index}/{name}"), "x"));
+        }
+    }
+    client.call_ok(&request::create("/before", ""));
+
+    server.kill();
+    server.restart();
+    let mut client = Client::connect(server.address());
+    assert!(client.exists("/before"));
+    client.call_ok(&request::create("/after", ""));
+}
+
+#[test]
+fn cve_2026_115448_a_deep_tree_is_saved_and_loaded() {
+    const DEPTH: usize = 10_000;
+    let admin_port = free_port();
+    let options = Options::test_defaults()
+        .line("admin.enableServer", "true")
+        .line("admin.serverAddress", "127.0.0.1")
+        .line("admin.serverPort", &admin_port.to_string());
+    let mut server = Server::start(Subject::Oxkeeper, &options);
+    let mut client = Client::connect(server.address());
+
+    for first in (1..=DEPTH).step_by(100) {
+        let create = |depth| request::create(&"/a".repeat(depth), "");
+        client.call_all_ok(&(first..first + 100).map(create).collect::<Vec<_>>());
+    }
+
+    let snapshot = "/commands/snapshot?streaming=false";
+    let response = http::call(admin_port, "GET", snapshot, &[("Authorization", "digest u:p")], &[]);
+    assert_eq!(response.expect("an answer").status, 200);
+
+    server.terminate();
+    server.restart();
+    assert!(Client::connect(server.address()).exists(&"/a".repeat(DEPTH)));
+}
+
 /// Starts our server with the most detailed log level.
 fn start_with_trace_log(options: &Options) -> Server {
     let options = options.clone().property("zookeeper.root.logger", "TRACE");
@@ -406,8 +513,12 @@ cases!(
 #[test]
 fn client_cannot_inject_log_lines() {
     const FORGED: &str = "\n2026-01-01 00:00:00,000 [myid:] - FORGED\r\u{1b}[31m\u{85}\u{2028}";
-    let server = start_with_trace_log(&Options::test_defaults());
+    let provider = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
+    let options = Options::test_defaults().line("authProvider.ensemble", provider);
+    let server = start_with_trace_log(&options.line("ensembleAuthName", "ours"));
     let mut client = ScriptRunner::begin(server.address());
+    client.connect("a");
+    client.call_with_xid("a", -4, &request::auth("ensemble", FORGED.as_bytes()));
     for scheme in ["world", "digest", "ip", "x509", ""] {
         for name in ["a", "b"] {
             client.connect(name);

@@ -115,7 +115,7 @@ fn host_port(server: &Server) -> String {
 /// Masks values that differ between runs.
 fn masked(line: &str, server: &str) -> String {
     let line = line.trim_end().replace(server, "HOST:PORT");
-    for label in ["ctime = ", "mtime = ", "ZooKeeper CLI version: 3.9.6-"] {
+    for label in ["ctime = ", "mtime = ", "ZooKeeper CLI version: 3.9."] {
         if line.starts_with(label) {
             return format!("{label}(masked)");
         }
@@ -798,12 +798,12 @@ fn top_shows_two_servers() {
     });
     assert_eq!(code, Some(0), "{text}");
     assert!(text.starts_with("2 of 2 servers answer"), "{text}");
-    for server in &servers {
+    for (server, version) in servers.iter().zip(["3.9.7", "3.9.6"]) {
         let row = text
             .lines()
             .rfind(|line| line.starts_with(&host_port(server)))
             .expect("a row for each server");
-        assert!(row.contains("standalone") && row.contains("3.9.6"), "{row}");
+        assert!(row.contains("standalone") && row.contains(version), "{row}");
     }
     assert!(
         text.lines().any(|line| line.contains("0x1") && line.contains("127.0.0.1:")),

@@ -374,10 +374,10 @@ fn compare_arguments(apache_scripts: &Path) {
         .filter(|line| line.starts_with("ZooKeeper") && !oxkeeper_result.errors.contains(line))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
-    // The version is 3.9.6, with another build.
-    let versions = [0, 1].map(|side| installations[side].script("zkServer.sh", &["version"], &[]));
-    for version in &versions {
-        assert!(version.output.contains("Apache ZooKeeper, version 3.9.6 20"), "{version:?}");
+    for (installation, number) in installations.iter().zip(["3.9.6", "3.9.7"]) {
+        let version = installation.script("zkServer.sh", &["version"], &[]);
+        let expected = format!("Apache ZooKeeper, version {number} 20");
+        assert!(version.output.contains(&expected), "{version:?}");
     }
     // The command is ours: it accepts -D options and contains the configuration and the log.
     let output = installations[1].script(

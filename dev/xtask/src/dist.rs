@@ -27,7 +27,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RELEASED_EPOCH_SECONDS: u64 = 1_799_107_200;
 /// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
 /// Hat.
-pub(crate) const ZOOKEEPER_VERSION: &str = "3.9.6";
+pub(crate) const ZOOKEEPER_VERSION: &str = "3.9.7";
 
 pub(crate) const USAGE: &str = "\
 kinds; without one, all:

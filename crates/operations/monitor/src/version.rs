@@ -1,6 +1,6 @@
 //! The version that this server reports.
 //!
-//! `srvr`, `stat`, `mntr` and `envi` print `3.9.6-<revision>, built on <date>`, as ZooKeeper 3.9.6
+//! `srvr`, `stat`, `mntr` and `envi` print `3.9.7-<revision>, built on <date>`, as ZooKeeper 3.9.7
 //! does. Monitoring programs and clients parse this text, so the revision must not contain an
 //! underscore, a space or a comma.
 //!
@@ -11,13 +11,13 @@
 use oxkeeper_java_text::CivilDateTime;
 
 /// The release of ZooKeeper whose behaviour this server has.
-pub const ZOOKEEPER: &str = "3.9.6";
+pub const ZOOKEEPER: &str = "3.9.7";
 /// This server's own version, as in `Cargo.toml`.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
 /// The build date if `SOURCE_DATE_EPOCH` is not set: 2027-01-05 00:00 UTC.
 const RELEASED_EPOCH_SECONDS: i64 = 1_799_107_200;
 
-/// Returns `3.9.6-<revision>, built on <date>`, as ZooKeeper's `Version` does.
+/// Returns `3.9.7-<revision>, built on <date>`, as ZooKeeper's `Version` does.
 pub fn full() -> String {
     text(option_env!("OXKEEPER_REVISION"), option_env!("SOURCE_DATE_EPOCH"))
 }
@@ -55,13 +55,13 @@ mod tests {
     #[test]
     fn version_string_has_the_zookeeper_format() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
-        let default_version = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2027-01-05 00:00 UTC");
+        let default_version = format!("3.9.7-oxkeeper-{OXKEEPER}, built on 2027-01-05 00:00 UTC");
         for (revision, built, expected) in [
             // The form of ZooKeeper's own text.
             (
                 Some(hash),
                 Some("1770841080"),
-                format!("3.9.6-{hash}, built on 2026-02-11 20:18 UTC"),
+                format!("3.9.7-{hash}, built on 2026-02-11 20:18 UTC"),
             ),
             (None, None, default_version.clone()),
             (Some("v1, dirty"), Some("yesterday"), default_version),
@@ -87,7 +87,7 @@ mod tests {
             .split('.')
             .map(|part| part.parse().unwrap())
             .collect();
-        assert_eq!(numbers, [3, 9, 6]);
+        assert_eq!(numbers, [3, 9, 7]);
         assert_eq!(date.len(), "2026-02-11 20:18 UTC".len());
         assert!(banner().starts_with("oxkeeper ") && banner().contains(&full));
     }
