@@ -66,6 +66,7 @@ fn main() -> ExitCode {
     // dispatched like the real start; the server reads the flag from the process arguments.
     if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
         arguments.remove(0);
+        oxkeeper_server::set_unlisted_search(preflight::refuse_reload_for_unlisted);
     }
 
     // Apply the IPv4 or IPv6 preference from the environment. The server, and the tools that accept

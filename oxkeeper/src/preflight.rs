@@ -24,6 +24,7 @@ pub(crate) use report::Report;
 use crate::common::locate::directories_of;
 use crate::common::security;
 use members::ServerReports;
+pub(crate) use members::refuse_reload_for_unlisted;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};

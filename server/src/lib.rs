@@ -34,7 +34,9 @@ pub mod sasl;
 mod system;
 pub mod tls;
 
-pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
+pub use lifecycle::reload::{
+    CHECK_FLAG, Outcome, UnlistedSearch, request_reload, set_unlisted_search,
+};
 pub use lifecycle::stop_notice::is_shutting_down;
 pub use oxkeeper_config::Failure;
 

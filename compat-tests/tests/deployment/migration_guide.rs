@@ -155,7 +155,8 @@ fn assert_outcome(outcome: Outcome, code: i32, text: &str) {
 
 #[test]
 fn preflight_passes_during_the_first_start_of_an_ensemble() {
-    let mut plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper]);
+    let mut plan =
+        Plan::new(&[Oxkeeper; 3], &[Oxkeeper]).line("oxkeeper.allowUnlistedServers", "true");
     plan.observers_are_shadows = true;
     let mut ensemble = Ensemble::new("first start", &plan);
     assert_outcome(

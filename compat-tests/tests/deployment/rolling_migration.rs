@@ -202,7 +202,9 @@ cases!(
 fn migrate_finish_and_roll_back_late(name: &str, (java, version): (Subject, &str)) {
     const TRIAL_OBSERVER: usize = 3;
     let version = Some(version);
-    let mut plan = Plan::new(&[java; 3], &[Subject::Oxkeeper]).line("maxSessionTimeout", "20000");
+    let mut plan = Plan::new(&[java; 3], &[Subject::Oxkeeper])
+        .line("maxSessionTimeout", "20000")
+        .line("oxkeeper.allowUnlistedServers", "true");
     plan.observers_are_shadows = true;
     let mut ensemble = Ensemble::new(name, &plan);
     configure_compatible_with(&mut ensemble, TRIAL_OBSERVER, version);

@@ -67,8 +67,19 @@ pub(crate) fn query_member(
     let Some(own) = member.addresses.first() else {
         return Err(ProbeFailure { reason: "it has no address".to_owned(), may_be_running: true });
     };
-    let (endpoint, srvr) =
-        first_response(endpoints).map_err(|reason| probe_failure(own, &reason))?;
+    let (endpoint, mut info) =
+        query_status(endpoints).map_err(|reason| probe_failure(own, &reason))?;
+
+    if !info.mode.is_empty() {
+        (info.options, info.config) = configuration_at(endpoint, TIMEOUT);
+    }
+    Ok(info)
+}
+
+/// Like [`query_member`], but without the configuration, which may need a session. Also returns the
+/// port that has responded.
+pub(crate) fn query_status(endpoints: &[Endpoint]) -> Result<(&Endpoint, ServerInfo), String> {
+    let (endpoint, srvr) = first_response(endpoints)?;
 
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
     let mut info = ServerInfo {
@@ -86,14 +97,11 @@ pub(crate) fn query_member(
     if !info.mode.is_empty() {
         let mntr = endpoint.try_send("mntr", TIMEOUT);
         info.metrics = pairs(&mntr.unwrap_or_default(), '\t');
-        let (options, config) = configuration_at(endpoint, TIMEOUT);
-        info.options = options;
-        info.config = config;
         if Srvr(&srvr).is_oxkeeper() {
             info.health = endpoint.try_send("hlth", TIMEOUT).as_deref().and_then(Health::read);
         }
     }
-    Ok(info)
+    Ok((endpoint, info))
 }
 
 /// Returns the first answer to `srvr`, or else the error of the first endpoint.

@@ -5,6 +5,7 @@
 mod comparison;
 mod endpoints;
 mod mismatches;
+mod unlisted;
 
 use crate::common::security;
 use crate::ensemble::electorate::{self, Electorate};
@@ -47,9 +48,12 @@ pub(crate) fn check(
     ensemble: &EnsembleConfig,
 ) -> ServerReports {
     let members = &ensemble.config.members;
-    let tls = tls_settings(report, config, ensemble);
+    let tls = tls_settings(config, ensemble).unwrap_or_else(|reason| {
+        report.warn(&format!("cannot query the servers that accept only TLS clients: {reason}"));
+        None
+    });
     let ports = |sid: Sid| endpoints::find(config, ensemble, sid, tls.as_ref());
-    let responses = query_all(members, &ports);
+    let responses = query_all(members, |sid| probe::query_member(&members[&sid], &ports(sid)));
 
     let may_be_running = |sid: Sid| {
         responses[&sid].as_ref().err().is_none_or(|probe_failure| probe_failure.may_be_running)
@@ -78,6 +82,11 @@ pub(crate) fn check(
             Err(_) if is_own && !is_running => report.ok(&format!("{name} is not running")),
             Err(probe_failure) => report.warn(&format!("{name}: {}", probe_failure.reason)),
         }
+    }
+
+    let infos = responses.iter().filter_map(|(sid, info)| Some((*sid, info.as_ref().ok()?)));
+    for warning in unlisted::warnings(config, ensemble, &infos.collect()) {
+        report.warn(&warning);
     }
 
     let leaders: Vec<Sid> =
@@ -112,18 +121,29 @@ pub(crate) fn check(
     summarize(responses, ensemble.my_id)
 }
 
+/// Returns why a server must not be reloaded into this configuration: it would refuse running
+/// learners that no voter lists.
+pub(crate) fn refuse_reload_for_unlisted(config: &ServerConfig) -> Option<String> {
+    let ensemble = config.ensemble.as_ref().filter(|it| unlisted::are_refused(config, it))?;
+    let (config, ensemble) = security::with_reachable_ports(config, ensemble).ok()?;
+    let tls = tls_settings(&config, &ensemble).unwrap_or_default();
+
+    let responses = query_all(&ensemble.config.members, |sid| {
+        let endpoints = endpoints::find(&config, &ensemble, sid, tls.as_ref());
+        probe::query_status(&endpoints).map(|(_, info)| info)
+    });
+    let infos = responses.iter().filter_map(|(sid, info)| Some((*sid, info.as_ref().ok()?)));
+    unlisted::find(&config, &ensemble, &infos.collect()).refusal()
+}
+
 /// Queries the members in parallel, since each may take until its timeout.
-fn query_all(
+fn query_all<T: Send>(
     members: &BTreeMap<Sid, Member>,
-    ports: &(impl Fn(Sid) -> Vec<Endpoint> + Sync),
-) -> Responses {
+    query: impl Fn(Sid) -> T + Sync,
+) -> BTreeMap<Sid, T> {
     std::thread::scope(|scope| {
-        let probes: Vec<_> = members
-            .iter()
-            .map(|(sid, member)| {
-                (*sid, scope.spawn(move || probe::query_member(member, &ports(*sid))))
-            })
-            .collect();
+        let probes: Vec<_> =
+            members.keys().map(|sid| (*sid, scope.spawn(|| query(*sid)))).collect();
         probes
             .into_iter()
             .map(|(sid, thread)| (sid, thread.join().expect("asking does not panic")))
@@ -191,23 +211,16 @@ fn remedy_for_ports(members: &str, is_secured: bool) -> String {
 /// of this process, if it has any. Otherwise, if some member has only a TLS port, they use this
 /// server's own certificate.
 fn tls_settings(
-    report: &mut Report,
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
-) -> Option<Security> {
+) -> Result<Option<Security>, String> {
     let process = Security::of_process();
     if process.has_tls() {
-        return Some(process);
-    }
-    if !ensemble.config.members.values().any(endpoints::is_tls_only) {
-        return None;
+        return Ok(Some(process));
     }
 
-    let own = security::with_own_certificate(config);
-    if let Err(reason) = &own {
-        report.warn(&format!("cannot query the servers that accept only TLS clients: {reason}"));
-    }
-    own.ok()
+    let has_tls_only_member = ensemble.config.members.values().any(endpoints::is_tls_only);
+    has_tls_only_member.then(|| security::with_own_certificate(config)).transpose()
 }
 
 fn check_standalone(report: &mut Report, name: &str, info: &ServerInfo, is_own: bool) {
@@ -257,8 +270,8 @@ fn check_membership(
     let mut is_same = true;
     for Difference { text, unlisted } in differences {
         match unlisted {
-            // This server is an unlisted observer. A leader accepts such observers, which lets
-            // operators try Oxkeeper without changing the ensemble.
+            // This server is an unlisted observer, with which operators try Oxkeeper in a ZooKeeper
+            // ensemble. `unlisted` warns if a member would refuse it.
             Some(Unlisted::Observer(sid)) if sid == ensemble.my_id => continue,
             Some(Unlisted::Observer(_)) => {
                 report.warn(&format!("{name} lists different observers: {text}"))

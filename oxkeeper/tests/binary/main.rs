@@ -3,6 +3,7 @@
 mod admin_access;
 mod admin_authorization;
 mod admin_responses;
+mod admission;
 mod backup_safety;
 mod certs;
 mod command_line;

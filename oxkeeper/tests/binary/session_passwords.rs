@@ -388,7 +388,7 @@ fn a_standalone_server_says_when_a_rollback_keeps_sessions() {
 
 #[test]
 fn an_unlisted_observer_with_compatible_with_unprotects_only_its_own_sessions() {
-    let mut ensemble = start_protected("");
+    let mut ensemble = start_protected("oxkeeper.allowUnlistedServers=true");
     let own_line = ensemble.server_lines(4).lines().last().unwrap().replace(';', ":observer;");
     start(&mut ensemble, 4, 3, &format!("peerType=observer\n{own_line}\n{COMPATIBLE}"));
 

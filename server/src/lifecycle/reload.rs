@@ -39,6 +39,7 @@ mod revalidation;
 mod signal_handling;
 mod tls_export;
 mod tls_import;
+mod unlisted;
 
 pub(crate) use check::check_in_child;
 pub use control_socket::{Outcome, request_reload};
@@ -48,6 +49,7 @@ pub use launch_context::CHECK_FLAG;
 pub(crate) use launch_context::LaunchContext;
 pub(crate) use pause::{RecoverySpeed, Slowdown, StateSize};
 pub(crate) use signal_handling::{SignalRequests, StopReason};
+pub use unlisted::{UnlistedSearch, set_unlisted_search};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;

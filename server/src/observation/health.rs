@@ -27,8 +27,8 @@ use fsync_median::FsyncMedian;
 use learner_lag::LagTracker;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_monitor::health::{
-    AnnouncedConfig, ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption,
-    FsyncFacts, Health, HealthHistory, PeerContact, TlsMismatch, assess,
+    AnnouncedConfig, ClockFacts, DirectoryProblem, DuplicateId, EnsembleFacts, Facts,
+    FileCorruption, FsyncFacts, Health, HealthHistory, PeerContact, TlsMismatch, assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
@@ -96,6 +96,7 @@ pub(crate) struct HealthObservations {
     learner_lags: Mutex<LagTracker>,
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
     differing_secrets: Mutex<BTreeSet<Sid>>,
+    duplicate_ids: Mutex<Vec<DuplicateId>>,
     /// The number of SASL authentications that failed because there is no JAAS section for clients.
     sasl_without_jaas: AtomicU64,
     /// How long each health check has been failing.
@@ -149,6 +150,7 @@ impl HealthObservations {
             learner_lags: Mutex::default(),
             tls_mismatches: Mutex::default(),
             differing_secrets: Mutex::default(),
+            duplicate_ids: Mutex::default(),
             sasl_without_jaas: AtomicU64::new(0),
             history: Mutex::default(),
             resolved_config: Mutex::default(),
@@ -195,6 +197,7 @@ impl HealthObservations {
             own_lag,
             tls_mismatches,
             differing_secrets: unpoisoned(self.differing_secrets.lock()).clone(),
+            duplicate_ids: unpoisoned(self.duplicate_ids.lock()).clone(),
             joining_servers: peer.joining_servers().clone(),
             sync_failures: peer.sync_failures().clone(),
             first_incompatible_txn: peer.first_incompatible_txn(),
@@ -276,6 +279,10 @@ impl HealthObservations {
 
     pub(crate) fn set_differing_secrets(&self, members: BTreeSet<Sid>) {
         *unpoisoned(self.differing_secrets.lock()) = members;
+    }
+
+    pub(crate) fn set_duplicate_ids(&self, duplicates: Vec<DuplicateId>) {
+        *unpoisoned(self.duplicate_ids.lock()) = duplicates;
     }
 
     pub(crate) fn sasl_without_jaas(&self) -> u64 {

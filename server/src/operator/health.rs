@@ -10,11 +10,14 @@ use crate::dispatch::status::Status;
 use crate::operator::limits::{self, Audience};
 use crate::tls;
 use log::{info, warn};
+use oxkeeper_admin_api::health::Unlisted;
 use oxkeeper_monitor::health::clickhouse::KEEPER_ZNODES;
-use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, format_time};
+use oxkeeper_monitor::health::{
+    EnsembleFacts, Facts, Finding, Health, Kind, ServiceFacts, Severity, format_time,
+};
 use oxkeeper_monitor::{logging, service_manager};
 use oxkeeper_proto::ZooKeeperVersion;
-use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
+use oxkeeper_zab::{ElectionCause, LearnerView, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -59,6 +62,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     drop(tree);
 
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
+    let unlisted = ensemble.as_ref().and_then(|ensemble| describe_unlisted(dispatcher, ensemble));
     let sees_clients = audience.sees_clients(services);
     let health = observations.assess(&Facts {
         now,
@@ -115,9 +119,24 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         ports: super::ports::list(services),
         wanted_voters,
         sessions,
+        unlisted,
         quorum_certificate_error: config.ensemble.as_ref().and_then(tls::quorum_certificate_error),
         ..health
     }
+}
+
+/// Lists the learners that `preflight` and a reload must know of, since they may be refused later.
+fn describe_unlisted(dispatcher: &Dispatcher, ensemble: &EnsembleFacts) -> Option<Unlisted> {
+    let links = dispatcher.links.as_ref()?;
+    let is_unlisted = |learner: &&LearnerView| {
+        !ensemble.config.members.contains_key(&learner.sid)
+            && links.get(learner.link).is_some_and(|link| !link.is_authenticated)
+    };
+
+    Some(Unlisted {
+        are_admitted: dispatcher.services.config.ensemble.as_ref()?.options.admits_unlisted_servers,
+        learners: ensemble.learners.iter().filter(is_unlisted).map(|it| it.sid.0).collect(),
+    })
 }
 
 /// Returns how long the reactor that is furthest behind has been in its current turn; 0 if all wait

@@ -1,6 +1,6 @@
 //! Asks other members for what the health checks cannot observe locally: the leader's time,
 //! whether voters use quorum TLS, and their session secrets. A healthy server without such a secret
-//! sends nothing.
+//! sends nothing. It also fetches the duplicate ids, which need the lock of the election port.
 
 mod secrets;
 
@@ -60,6 +60,7 @@ pub(crate) fn start(
             checks.check_clock();
             checks.check_tls(clock::now_ms());
             checks.check_secrets();
+            checks.dispatcher.services.health.set_duplicate_ids(checks.peers.duplicates());
             thread::park_timeout(POLL_INTERVAL);
         }
     };

@@ -4,6 +4,7 @@
 //! A *link* is a quorum connection between a learner and its leader or observer master. The *core*
 //! is the state machine that runs Zab.
 
+mod admission;
 mod connecting;
 mod oracle;
 
@@ -23,6 +24,7 @@ use crate::peers::timers::{
     QUORUM_NEXT_ADDRESS_MS, SERVING_SLEEP_MS,
 };
 use crate::system::pause_detector::PauseDetector;
+use admission::Admission;
 use log::{error, info};
 use oracle::Oracle;
 use oxkeeper_config::EnsembleConfig;
@@ -99,6 +101,7 @@ pub struct Peers {
     /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
+    admission: Admission,
     /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
     max_unidentified: usize,
     /// The id of the next learner's link.
@@ -170,6 +173,7 @@ impl Peers {
             listeners: Listeners::new(listen, TokenAllocator::in_range(3)),
             handshakes,
             readers: Readers::new(links.clone(), store, max_txn_bytes),
+            admission: Admission::default(),
             links,
             ensemble,
             max_unidentified: MAX_UNIDENTIFIED,
@@ -210,6 +214,7 @@ impl Peers {
 
             let is_tick_due = core_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
             self.take_election_events(now.mono_ms, is_tick_due);
+            self.admit_learners(now.mono_ms);
             if is_tick_due {
                 self.inputs.push(Input::Tick);
             }

@@ -171,6 +171,13 @@ pub(super) const QUORUM_BIND_PAUSE_MS: u64 = 200;
 /// this is longer than for elections. The timers of a leadership transfer allow for it.
 pub(super) const QUORUM_NEXT_ADDRESS_MS: u64 = 1000;
 
+/// How often the links of refused learners are closed. A learner connects again at once, so this
+/// limits its attempts, and is how long it may have to wait once a voter lists it.
+pub(super) const ADMISSION_INTERVAL_MS: u64 = 1000;
+
+/// The minimum interval between warnings about refused learners, which never stop trying.
+pub(super) const REFUSAL_WARNING_INTERVAL_MS: u64 = 10_000;
+
 /// The longest wait of a synchronisation for room in the socket. It then checks whether the link
 /// has failed.
 pub(super) const SYNC_CHECK_INTERVAL: Duration = Duration::from_millis(200);

@@ -22,6 +22,9 @@ pub struct Health {
     pub quorum_certificate: Option<QuorumCertificate>,
     /// `None` without a leader. Oxkeeper 0.8.0 and older do not report it.
     pub sessions: Option<Sessions>,
+    /// Omitted by a standalone server, and by Oxkeeper 0.9.0 and older.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unlisted: Option<Unlisted>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.
@@ -37,6 +40,16 @@ impl Health {
     pub fn read(text: &str) -> Option<Self> {
         serde_json::from_str::<Self>(text).ok().filter(|health| !health.verdict.is_empty())
     }
+}
+
+/// How a member treats servers that have no `server.N` line.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unlisted {
+    /// Whether it admits those that no voter lists, without TLS or SASL.
+    pub are_admitted: bool,
+    /// The ids of its learners that it does not list, and that TLS or SASL has not authenticated.
+    pub learners: Vec<i64>,
 }
 
 /// Whether the other members accept this one's certificate, as they must in an election.

@@ -272,6 +272,11 @@ impl Loader {
 
         self.apply_limits(&mut config);
         self.restrict_to_version(&mut config);
+        // A reconfiguration adds a server only after it has joined, and ZooKeeper admits any.
+        if let Some(ensemble) = &mut config.ensemble {
+            ensemble.options.admits_unlisted_servers |=
+                config.reconfig_enabled || config.compatible_with.is_some();
+        }
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();
 

@@ -54,6 +54,9 @@ pub struct MemberOptions {
     pub connect_to_learner_master_limit: u32,
     /// Whether `oxkeeper.compatibleWith` is 3.4, which changes the election port's first message.
     pub is_compatible_with_3_4: bool,
+    /// Whether a server that no voter lists may join without TLS or SASL: with
+    /// oxkeeper.allowUnlistedServers, reconfigEnabled or oxkeeper.compatibleWith.
+    pub admits_unlisted_servers: bool,
     /// standaloneEnabled.
     pub standalone_enabled: bool,
     /// quorumListenOnAllIPs.

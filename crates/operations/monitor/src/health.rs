@@ -15,6 +15,7 @@ mod units;
 
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
+pub use assess::duplicate_ids::DuplicateId;
 pub use assess::former_member::{FORMER_MEMBER_REMEDY, former_member_message};
 pub use assess::pauses::RecentPauses;
 pub use assess::refused_backups::RefusedBackup;
@@ -90,6 +91,7 @@ kinds! {
     NonVoter        "non-voter"      "This server follows the leader, but has no vote.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters or ports, or another session secret.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
+    DuplicateId     "duplicate-id"   "A server at an unlisted address claims the id of a running member, and is refused.";
     PortUnserved    "port-unserved"  "A configured port is not served.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
     LogStalled      "log-stalled"    "The reader of the server's log has stopped, so lines are dropped.";
@@ -254,6 +256,8 @@ pub struct Health {
     pub quorum_certificate_error: Option<String>,
     /// The protection of sessions, if the server has a leader. The server fills this in.
     pub sessions: Option<oxkeeper_admin_api::health::Sessions>,
+    /// The learners that this member does not list. The server fills this in.
+    pub unlisted: Option<oxkeeper_admin_api::health::Unlisted>,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
     /// When the checks ran, ms since 1970.
@@ -294,6 +298,7 @@ impl Health {
             is_writable: true,
             quorum_certificate_error: None,
             sessions: None,
+            unlisted: None,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],

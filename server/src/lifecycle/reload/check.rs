@@ -6,7 +6,9 @@
 //! Both messages are JSON, and later releases may only add fields.
 
 use super::launch_context::{Executable, exec_refusal};
-use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import};
+use super::{
+    Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import, unlisted,
+};
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::ports::{ADMIN, SECURE_CLIENTS};
@@ -63,6 +65,7 @@ pub(super) fn build_input(
         "election_ports": election,
         "quorum_chains": certificates::active_chains(),
         "verifies_hostnames": certificates::verifies_hostnames(config),
+        "admits_unlisted": unlisted::are_admitted(config),
     })
 }
 
@@ -266,6 +269,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
     certificates::check(config, &check_input["quorum_chains"], was_verifying)?;
 
     check_ports(config, check_input, bound_ports, needs_admin)?;
+    unlisted::check(config, check_input)?;
     ensemble::check_leader(config, &check_input["leader"])
 }
 

@@ -10,6 +10,7 @@
 //! | The binary is missing, is not Oxkeeper, crashes, or does not respond within 20 s | 1 |
 //! | Connecting or authenticating to the leader fails with the new configuration | 1 |
 //! | Peers accept the active quorum certificate, but would reject the new one | 1 |
+//! | A running learner that no voter lists would no longer be admitted | 1 |
 //! | A data directory was moved or is inaccessible | 1 |
 //! | Data files cannot be repaired, or another process added a newer log or snapshot | 1 |
 //! | With `forceSync=no`, the log's fsync fails; the server exits at its next write | 1 |

@@ -23,6 +23,7 @@ pub(super) mod rpc_frame;
 mod standing;
 mod tcp_timers;
 
+use super::claims::Claims;
 use crate::peers::handshake::security::LinkSecurity;
 use crate::peers::handshake::threads::{Handshakes, Port};
 use crate::peers::handshake::tls_probe;
@@ -89,6 +90,7 @@ pub struct ElectionLinks {
     listed: Option<Config>,
     /// The hosts of the members.
     hosts: Vec<String>,
+    claims: Claims,
     remotes: BTreeMap<Sid, Remote>,
     links: BTreeMap<Token, Link>,
     dialer: Dialer<Sid>,
@@ -193,6 +195,7 @@ impl ElectionLinks {
             voters: Vec::new(),
             listed: ensemble.static_config.clone(),
             hosts: Vec::new(),
+            claims: Claims::default(),
             remotes: BTreeMap::new(),
             links: BTreeMap::new(),
             dialer: Dialer::new(dial, TokenAllocator::in_range(0)),
@@ -237,6 +240,7 @@ impl ElectionLinks {
                 .insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
         }
 
+        self.claims.set_members(&self.members);
         self.voters = config.voters().filter(|sid| *sid != self.me).collect();
         self.hosts = hosts_of(config, next);
         if let Some(handshakes) = &mut self.handshakes {
@@ -274,6 +278,11 @@ impl ElectionLinks {
     /// Returns the configured election addresses of a server.
     pub fn addresses(&self, sid: Sid) -> Vec<HostPort> {
         self.members.get(&sid).cloned().unwrap_or_default()
+    }
+
+    /// Returns which servers are refused because they claim a member's id.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
     }
 
     /// Returns the bound addresses, with their real ports.
@@ -546,6 +555,7 @@ impl ElectionLinks {
         remote.link = None;
         remote.requeue_last_sent();
         self.changed.insert(peer);
+        self.claims.release(peer);
 
         // Reconnect to a member even if no notification is queued for it. One lost keep-alive probe
         // can break a connection, and the next election should find it open. Only the server with

@@ -14,6 +14,7 @@ use crate::peers::timers::{
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
+use oxkeeper_monitor::health::DuplicateId;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::{HostPort, Sid};
 use std::collections::{BTreeMap, VecDeque};
@@ -236,6 +237,11 @@ impl PeerRpc {
     /// Returns whether this server's election port is bound.
     pub fn is_listening(&self) -> bool {
         self.0.lock().listening().next().is_some()
+    }
+
+    /// Returns the servers that are refused because they claim a member's id.
+    pub fn duplicates(&self) -> Vec<DuplicateId> {
+        self.0.lock().claims().duplicates()
     }
 
     /// Returns the configured election addresses of a server.

@@ -333,6 +333,7 @@ impl Handshake {
             match progress {
                 Progress::Waiting => {}
                 Progress::Authenticated(name) => {
+                    self.connection.stream.is_authenticated = true;
                     if let Some(tickets) = sasl.tickets() {
                         tickets.on_peer_connected();
                     }

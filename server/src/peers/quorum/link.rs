@@ -44,6 +44,8 @@ pub(crate) fn is_outgoing(id: LinkId) -> bool {
 pub struct Link {
     pub id: LinkId,
     pub peer: SocketAddr,
+    /// Whether TLS or SASL has authenticated the peer.
+    pub is_authenticated: bool,
     /// Whether a read that does not fill its buffer has emptied the socket.
     pub is_emptied_by_short_read: bool,
     /// The learner at the other end, as its first packet says.
@@ -95,6 +97,7 @@ impl Link {
         message_tracker_size: Option<u32>,
     ) -> Arc<Self> {
         let is_emptied_by_short_read = stream.is_emptied_by_short_read();
+        let is_authenticated = stream.is_authenticated;
         let out = PacketBuffer::new(&stream);
         let socket = Mutex::new(Socket { sending: PacketBuffer::new(&stream), stream });
         let state = State {
@@ -115,6 +118,7 @@ impl Link {
         Arc::new(Self {
             id,
             peer,
+            is_authenticated,
             is_emptied_by_short_read,
             learner: OnceLock::new(),
             established_ms,

@@ -17,7 +17,7 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::Store;
 use oxkeeper_zab::packet::LearnerInfo;
-use oxkeeper_zab::{LinkId, PacketKind};
+use oxkeeper_zab::{LinkId, PacketKind, Sid};
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -102,6 +102,11 @@ impl Readers {
             link,
         };
         self.readers.insert(reader.link.id, reader);
+    }
+
+    /// Returns the accepted links whose learners have sent their ids.
+    pub(crate) fn learners(&self) -> impl Iterator<Item = (Arc<Link>, Sid)> {
+        self.readers.values().filter_map(|it| Some((it.link.clone(), it.link.learner()?)))
     }
 
     /// Returns the accepted links that have not identified themselves, the oldest first.

@@ -18,6 +18,9 @@ const KEPT_CAPACITY: usize = 4096;
 pub struct Transport {
     socket: Stream,
     tls: Option<Box<Tls>>,
+    /// Whether the peer has presented a trusted certificate, or has completed SASL on a connection
+    /// that it opened.
+    pub is_authenticated: bool,
 }
 
 impl Transport {
@@ -28,6 +31,7 @@ impl Transport {
 
     /// Puts a session whose handshake is complete between the socket and the caller.
     pub fn enable_tls(&mut self, session: Session) {
+        self.is_authenticated = session.peer().is_some();
         self.tls = Some(Box::new(Tls {
             session,
             plain: Vec::new(),
@@ -91,7 +95,7 @@ impl Transport {
 
 impl From<Stream> for Transport {
     fn from(socket: Stream) -> Self {
-        Self { socket, tls: None }
+        Self { socket, tls: None, is_authenticated: false }
     }
 }
 

@@ -225,7 +225,9 @@ impl Obstacle {
             ),
             Self::RejectedByLeader(sid) => format!(
                 "see the log of server {sid} for the reason. Give each server a unique id in \
-                 myid, and use the same quorum TLS and SASL options on all"
+                 myid, and use the same quorum TLS and SASL options on all. If no voter lists this \
+                 server, add its server.N line there, or set oxkeeper.allowUnlistedServers=true \
+                 there"
             ),
             Self::OtherAddress { from, .. } => format!(
                 "if this server has moved, start the other voters so that it can join their \

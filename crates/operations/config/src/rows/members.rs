@@ -40,6 +40,14 @@ options! {
         status: EnsembleOnly(Set(|m, v| m.oracle_path = Some(v.text().into()))),
     }
 
+    /// As leader or observer master, this server gives data to servers that no voter lists, as
+    /// ZooKeeper does. It does so anyway if TLS or SASL has authenticated them, and with
+    /// `reconfigEnabled`, `oxkeeper.autoReconfig` or `oxkeeper.compatibleWith`. (Oxkeeper only.)
+    "oxkeeper.allowUnlistedServers" => {
+        scope: FileOrProperty, kind: StrictBool, default: "false",
+        status: EnsembleOnly(Set(|m, v| m.admits_unlisted_servers = v.bool())),
+    }
+
     /// The quorum and election ports listen on all addresses.
     "quorumListenOnAllIPs" => {
         scope: File, kind: StrictBool, default: "false",

@@ -9,6 +9,7 @@ mod digest_dispute;
 mod digest_mismatch;
 mod disk;
 pub(super) mod disk_errors;
+pub(super) mod duplicate_ids;
 mod elections;
 pub(super) mod former_member;
 mod joining;
@@ -145,6 +146,8 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(lag::findings(facts, &members));
     drafts.extend(elections::finding(facts));
     drafts.extend(other_members::findings(facts, &members, has_quorum));
+    let duplicates = facts.ensemble.iter().flat_map(|ensemble| &ensemble.duplicate_ids);
+    drafts.extend(duplicates.map(|duplicate| duplicate_ids::finding(facts, duplicate)));
 
     let mut findings = add_start_times(facts, drafts, history);
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.kind, finding.member));
@@ -158,6 +161,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         is_writable: disk_errors::is_writable(facts),
         quorum_certificate_error: None,
         sessions: None,
+        unlisted: None,
         since_ms: wall_ms(facts, facts.service.since_ms),
         now_ms: facts.now.wall_ms,
         findings,

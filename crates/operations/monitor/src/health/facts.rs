@@ -191,6 +191,8 @@ pub struct EnsembleFacts {
     pub tls_mismatches: BTreeMap<Sid, TlsMismatch>,
     /// The connected members that are known to have another session secret.
     pub differing_secrets: BTreeSet<Sid>,
+    /// The servers that are refused because they claim a member's id.
+    pub duplicate_ids: Vec<super::DuplicateId>,
     /// The members that have asked for a leader, and have not joined this one.
     pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// The learners that run ZooKeeper and whose last sync has failed.

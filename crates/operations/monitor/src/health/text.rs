@@ -146,6 +146,7 @@ impl Health {
             leader: self.leader.map(|leader| leader.0),
             is_writable: Some(self.is_writable),
             sessions: self.sessions.clone(),
+            unlisted: self.unlisted.clone(),
             quorum_certificate: Some(api::QuorumCertificate {
                 is_usable: self.quorum_certificate_error.is_none(),
                 reason: self.quorum_certificate_error.clone().unwrap_or_default(),

@@ -4,12 +4,13 @@
 //! connection, and it is *unidentified* until its initial message has arrived.
 
 use super::{ElectionLinks, Link, MAX_NON_MEMBERS, MAX_UNIDENTIFIED, Stage};
+use crate::peers::election::claims::Claim;
 use crate::peers::socket::listen::{ListenEvent, my_id_advice, warn_evicted};
 use crate::peers::socket::loopback;
 use log::{debug, error, info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_BIND_QUORUM_PORT, Failure};
 use oxkeeper_net::mio::{Registry, Token};
-use oxkeeper_zab::{ANONYMOUS_SID, HostPort, InitialMessage, Sid};
+use oxkeeper_zab::{ANONYMOUS_SID, HostPort, InitialMessage, MemberAddress, Notification, Sid};
 use std::net::SocketAddr;
 
 impl ElectionLinks {
@@ -79,6 +80,17 @@ impl ElectionLinks {
         }
     }
 
+    /// Records the claim of a server that this one has dialled. It has sent no initial message, but
+    /// the configuration in its notification has its own line.
+    pub(super) fn on_dialled_notification(&mut self, sid: Sid, message: &[u8], now_ms: u64) {
+        if let Ok(Notification { config: Some(Ok(config)), .. }) = Notification::decode(message)
+            && let Some(line) = config.members.get(&sid)
+        {
+            let announced = line.addresses.iter().map(MemberAddress::election).collect();
+            self.claims.confirm_member(sid, announced, now_ms);
+        }
+    }
+
     /// Decides by the server id in its initial message whether an accepted connection is kept.
     pub(super) fn on_initial_message(
         &mut self,
@@ -94,15 +106,19 @@ impl ElectionLinks {
             info!("Assigned id {sid} to an observer without a server id");
         }
 
+        let source = self.links.get(&token).map(|link| link.connection.address);
+        let claim =
+            Claim { announced: addresses.clone(), source: source.map(|it| it.ip().to_canonical()) };
+
         if sid == self.me {
-            let from = self
-                .links
-                .get(&token)
-                .map_or_else(String::new, |link| format!(" from {}", link.connection.address));
+            let from = source.map_or_else(String::new, |source| format!(" from {source}"));
             warn!(
                 "A server with this server's id {sid} has connected{from}: correct the \
                  configuration or the myid file of one of the two"
             );
+            self.drop_link(registry, token);
+        } else if !self.claims.admit(sid, claim, now_ms) {
+            // The health check reports it.
             self.drop_link(registry, token);
         } else if sid > self.me {
             self.keep(registry, token, sid, now_ms);

@@ -37,10 +37,11 @@ impl ElectionLinks {
         let is_outdated = !self.standing.may_try_old_address(sid, Some(remote))
             && !addresses.is_empty()
             && addresses.iter().all(|address| names::is_gone(&address.host));
+        let is_usable = !is_outdated && !self.claims.refuses(sid, &remote.announced);
         let announced: Vec<HostPort> = remote
             .announced
             .iter()
-            .filter(|address| !is_outdated && !addresses.contains(address))
+            .filter(|address| is_usable && !addresses.contains(address))
             .cloned()
             .collect();
         addresses.extend(announced);

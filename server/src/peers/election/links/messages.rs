@@ -80,7 +80,7 @@ impl ElectionLinks {
         now_ms: u64,
     ) -> Result<(), String> {
         self.parse_initial_message(registry, token, now_ms)?;
-        self.parse_messages(token)
+        self.parse_messages(token, now_ms)
     }
 
     fn parse_initial_message(
@@ -102,7 +102,7 @@ impl ElectionLinks {
         Ok(())
     }
 
-    fn parse_messages(&mut self, token: Token) -> Result<(), String> {
+    fn parse_messages(&mut self, token: Token, now_ms: u64) -> Result<(), String> {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
         let peer = match link.stage {
             Stage::Open { peer } => peer,
@@ -117,6 +117,7 @@ impl ElectionLinks {
 
         let mut rest = &link.input[..];
         let mut is_unversioned = false;
+        let mut last_notification = None;
         while let Some(message) = take_message(&mut rest)? {
             if let Some(heartbeat) = LeaseMessage::decode(message) {
                 self.heartbeats.push((peer, heartbeat));
@@ -127,7 +128,8 @@ impl ElectionLinks {
                 if self.received.len() >= MAX_RECEIVED {
                     self.received.pop_front();
                 }
-                self.received.push_back((peer, Bytes::copy_from_slice(message)));
+                let message = last_notification.insert(Bytes::copy_from_slice(message));
+                self.received.push_back((peer, message.clone()));
             }
         }
 
@@ -141,6 +143,10 @@ impl ElectionLinks {
         // An idle connection keeps no buffer.
         if link.input.is_empty() {
             link.input = Vec::new();
+        }
+
+        if let Some(message) = last_notification.filter(|_| peer < self.me) {
+            self.on_dialled_notification(peer, &message, now_ms);
         }
         Ok(())
     }

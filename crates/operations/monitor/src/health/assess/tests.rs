@@ -112,6 +112,7 @@ pub(super) fn member(role: Role) -> Facts {
         own_lag: None,
         tls_mismatches: BTreeMap::new(),
         differing_secrets: Default::default(),
+        duplicate_ids: Vec::new(),
         joining_servers: BTreeMap::new(),
         sync_failures: BTreeMap::new(),
         first_incompatible_txn: None,
