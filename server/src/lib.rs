@@ -139,7 +139,7 @@ fn start_logging(request: &Request, config: &ServerConfig, notices: &[Notice]) {
     for notice in notices.iter().chain(unapplied.iter().flatten()) {
         notice.log();
     }
-    if let ZoneSetting { origin, zone: None } = ZoneSetting::local() {
+    if let ZoneSetting { origin, zone: None, .. } = ZoneSetting::local() {
         log::warn!("Time zone not found on this machine ({origin}); using UTC");
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct LocalZone {
     pub origin: String,
     /// Whether this machine knows the zone. If not, times are printed in UTC.
     pub is_known: bool,
+    /// The zone of `date`, if that reads `TZ` differently from Java.
+    pub posix: Option<Box<LocalZone>>,
 }
 
 impl LocalZone {
@@ -31,13 +33,13 @@ impl LocalZone {
         Self::from_setting(ZoneSetting::local())
     }
 
-    pub(crate) fn from_setting(ZoneSetting { origin, zone }: ZoneSetting) -> Self {
-        Self { is_known: zone.is_some(), zone: zone.unwrap_or_else(Zone::utc), origin }
+    pub(crate) fn from_setting(ZoneSetting { origin, zone, posix_zone }: ZoneSetting) -> Self {
+        let posix = posix_zone.map(|zone| Box::new(Self::from_zone(zone)));
+        Self { is_known: zone.is_some(), zone: zone.unwrap_or_else(Zone::utc), origin, posix }
     }
 
-    #[cfg(test)]
     pub(crate) fn from_zone(zone: Zone) -> Self {
-        Self { zone, origin: String::new(), is_known: true }
+        Self { zone, origin: String::new(), is_known: true, posix: None }
     }
 
     pub(crate) fn zone(&self) -> &Zone {

@@ -54,6 +54,11 @@ pub(crate) enum Error {
          2026-11-23T03:45:32+01:00, or install the zone files (tzdata)"
     )]
     UnknownLocalZone(String),
+    #[error(
+        "ambiguous: Java and `date` read {origin} differently. Use {java} for a time from the \
+         server's log, or {posix} for one from `date`"
+    )]
+    TwoLocalZones { origin: String, java: String, posix: String },
     #[error("ambiguous: could be a Unix timestamp or YYYYMMDDhh. Use @{0}, or a date with hyphens")]
     SecondsOrDate(String),
     #[error(
@@ -150,7 +155,7 @@ pub(crate) fn parse_bound(
 /// `time_ms` is the result of parsing it.
 pub(crate) fn assumed_zone_note(input: &str, time_ms: i64, local: &LocalZone) -> Option<String> {
     // A time is local if it cannot be parsed without the local zone.
-    let unknown = LocalZone::from_setting(ZoneSetting { origin: String::new(), zone: None });
+    let unknown = LocalZone::from_setting(ZoneSetting::default());
     parse_time_ms(input, &unknown, now_ms()).err()?;
 
     let (_, name) = local.zone().at(time_ms.div_euclid(1000));
@@ -302,6 +307,38 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn utc_and_printed_times_are_read_correctly_in_zones_named_like_utc() {
+        for value in ["UTC-8", "UTC+8", "GMT+8", "GMT-13", "gmt-5:30", "<GMT+8>8", "GMT+0"] {
+            let local = LocalZone::from_setting(ZoneSetting::from_tz(value));
+            for text in [
+                "2026-11-23 03:45:32 UTC".to_owned(),
+                "Mon Nov 23 03:45:32 GMT 2026".to_owned(),
+                local.format_iso(NOW_MS),
+                local.date(NOW_MS),
+                local.short_date_long_time(NOW_MS),
+            ] {
+                assert_eq!(parse_time_ms(&text, &local, NOW_MS), Ok(NOW_MS), "{value}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn local_time_is_refused_if_java_and_date_disagree() {
+        let parse = |text, value| {
+            parse_time_ms(text, &LocalZone::from_setting(ZoneSetting::from_tz(value)), NOW_MS)
+        };
+        for text in ["2026-11-23 11:45", "202611231145", "Nov 23, 2026, 11:45:00 AM"] {
+            let error = parse(text, "GMT+8").expect_err(text).to_string();
+            for reading in ["2026-11-23T11:45:00.000+08:00", "2026-11-23T11:45:00.000-08:00"] {
+                assert!(error.contains(reading), "{error}");
+            }
+        }
+        assert_eq!(parse("2h ago", "GMT+8"), Ok(NOW_MS - 7_200_000));
+        assert_eq!(parse("2026-11-23 03:45:32", "GMT+0"), Ok(NOW_MS));
+        assert_eq!(parse("2026-11-23 11:45:32", "UTC-8"), Ok(NOW_MS));
     }
 
     #[test]

@@ -40,6 +40,10 @@ fn local_time_needs_a_known_zone_which_is_printed() {
             }
         }
 
+        let (code, _, errors) = choose("2099-01-02 14:30", ("TZ", "GMT+8"));
+        let has_both = ["14:30:00.000+08:00", "14:30:00.000-08:00"].map(|it| errors.contains(it));
+        assert!(code == Some(2) && has_both == [true; 2], "{command:?}: {errors}");
+
         for variable in [
             ("TZ", "CST-8"),
             ("JVMFLAGS", "-Duser.timezone=GMT+8"),
@@ -77,6 +81,8 @@ fn shell_and_java_tools_obey_user_timezone() {
         (&["cli", FLAG, "-server", &server, "stat", "/a"], other),
         (&[FLAG, "org.apache.zookeeper.server.persistence.TxnLogToolkit", &log], other),
         (&["txnlog", &log], ("JAVA_TOOL_OPTIONS", FLAG)),
+        (&["txnlog", &log], ("TZ", "GMT+8")),
+        (&["cli", "-server", &server, "stat", "/a"], ("TZ", "UTC-8")),
     ] {
         let (_, output, errors) = run(arguments, variable);
         assert!(output.contains("GMT+08:00"), "{arguments:?}: {output}{errors}");

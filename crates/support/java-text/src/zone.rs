@@ -56,12 +56,14 @@ pub struct Zone {
 static USER_TIMEZONE: Mutex<String> = Mutex::new(String::new());
 
 /// The setting that selects the local zone of the process.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZoneSetting {
     /// The setting for messages, such as `TZ=Europe/Berlin`.
     pub origin: String,
     /// `None` if the setting names a zone that this machine does not know.
     pub zone: Option<Zone>,
+    /// The zone that `date` and other C programs use, if Java reads `TZ` differently.
+    pub posix_zone: Option<Zone>,
 }
 
 impl ZoneSetting {
@@ -70,15 +72,31 @@ impl ZoneSetting {
         let name = USER_TIMEZONE.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if !name.is_empty() {
             let zone = Zone::from_java_name(&name);
-            return Self { origin: format!("user.timezone={name}"), zone };
+            return Self { origin: format!("user.timezone={name}"), zone, posix_zone: None };
         }
 
-        let Some(value) = std::env::var_os("TZ") else {
-            return Self { origin: "the machine's".to_owned(), zone: Zone::named(MACHINE_ZONE) };
-        };
-        let value = value.to_string_lossy();
-        let zone = Zone::named(value.strip_prefix(':').unwrap_or(&value));
-        Self { origin: format!("TZ={value}"), zone }
+        match std::env::var_os("TZ") {
+            Some(value) => Self::from_tz(&value.to_string_lossy()),
+            None => Self {
+                origin: "the machine's".to_owned(),
+                zone: Zone::named(MACHINE_ZONE),
+                posix_zone: None,
+            },
+        }
+    }
+
+    /// Returns the setting for a value of `TZ`. Java tries its own names before POSIX rules, so its
+    /// `GMT+8` is east of Greenwich, and it knows `PST`, which the C library takes for UTC.
+    pub fn from_tz(value: &str) -> Self {
+        let origin = format!("TZ={value}");
+        let name = value.strip_prefix(':').unwrap_or(value);
+        let posix = Zone::named(name);
+        match Zone::from_java_name(name).filter(|java| Some(java) != posix.as_ref()) {
+            Some(java) => {
+                Self { origin, zone: Some(java), posix_zone: Some(posix.unwrap_or_else(Zone::utc)) }
+            }
+            None => Self { origin, zone: posix, posix_zone: None },
+        }
     }
 }
 
@@ -91,7 +109,7 @@ impl Zone {
     }
 
     /// Returns the zone of a region, or of an offset such as `GMT+2` or `GMT-03:30`. Positive
-    /// offsets are east of Greenwich, unlike in `TZ`.
+    /// offsets are east of Greenwich, unlike in a POSIX rule.
     fn from_java_name(name: &str) -> Option<Self> {
         let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else {
             // Java knows no POSIX rules. In one, `UTC+8` would be west of Greenwich.
@@ -107,9 +125,12 @@ impl Zone {
         let (hours, minutes) = match digits.split_once(':') {
             Some(parts) => parts,
             None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
-            None => (digits, "0"),
+            None => (digits, "00"),
         };
 
+        if minutes.len() != 2 || digits.contains(['+', '-']) {
+            return None;
+        }
         let number = |text: &str, max: i32| {
             text.parse::<i32>().ok().filter(|number| (0..=max).contains(number))
         };
@@ -162,12 +183,17 @@ impl Zone {
     }
 
     /// Returns the offset from UTC in seconds and the short name at a time in seconds since 1970.
-    /// Zones without a name in the data are called `GMT-03:00`, where Java has names for some.
+    /// Zones without a name in the data are called `GMT-03:00`, where Java has names for some. So
+    /// is a zone that calls itself UTC or GMT without being that, as the rule `UTC-8` does.
     pub fn at(&self, epoch_seconds: i64) -> (i32, String) {
         let info = self.rules.to_offset_info(timestamp(epoch_seconds));
         let offset_seconds = info.offset().seconds();
         let name = self.name.as_deref().unwrap_or(info.abbreviation());
-        if name.starts_with(['+', '-']) {
+        let is_misleading = name.split_at_checked(3).is_some_and(|(start, rest)| {
+            let is_universal = ["UTC", "GMT"].iter().any(|it| it.eq_ignore_ascii_case(start));
+            is_universal && (offset_seconds != 0 || !rest.is_empty())
+        });
+        if is_misleading || name.starts_with(['+', '-']) {
             let sign = if offset_seconds < 0 { '-' } else { '+' };
             let minutes = offset_seconds.unsigned_abs() / 60;
             return (offset_seconds, format!("GMT{sign}{:02}:{:02}", minutes / 60, minutes % 60));
@@ -315,18 +341,39 @@ mod tests {
 
     #[test]
     fn positive_java_offsets_are_east_of_greenwich() {
-        for (name, offset_seconds) in
-            [("GMT+5", 18_000), ("GMT-03:30", -12_600), ("GMT+0530", 19_800), ("GMT+0", 0)]
-        {
+        for (name, offset_seconds, label) in [
+            ("GMT+5", 18_000, "GMT+05:00"),
+            ("GMT-03:30", -12_600, "GMT-03:30"),
+            ("GMT+0530", 19_800, "GMT+05:30"),
+            ("GMT+0", 0, "GMT+00:00"),
+        ] {
             assert_eq!(
                 Zone::from_java_name(name).expect(name).at(0),
-                (offset_seconds, name.to_owned())
+                (offset_seconds, label.to_owned())
             );
         }
         for wrong in ["GMT+24", "GMT+1:60", "GMT5", "No/Where", "UTC+8"] {
             assert_eq!(Zone::from_java_name(wrong), None, "{wrong}");
         }
         assert_eq!(Zone::from_java_name("CTT"), Zone::named("Asia/Shanghai"));
+    }
+
+    /// The labels are those of Java 17's `new Date()`, and the last offsets those of GNU `date`.
+    #[test]
+    fn tz_is_read_as_java_reads_it() {
+        for (value, label, posix_hours) in [
+            ("GMT+8", "GMT+08:00", Some(-8)),
+            (":GMT-8", "GMT-08:00", Some(8)),
+            ("GMT8", "GMT-08:00", None),
+            ("gmt+8", "GMT-08:00", None),
+            ("UTC+8", "GMT-08:00", None),
+            ("UTC-8", "GMT+08:00", None),
+            ("UTC", "UTC", None),
+        ] {
+            let ZoneSetting { zone, posix_zone, .. } = ZoneSetting::from_tz(value);
+            assert_eq!(zone.expect(value).at(0).1, label, "{value}");
+            assert_eq!(posix_zone.map(|it| it.offset_seconds(0) / 3600), posix_hours, "{value}");
+        }
     }
 
     /// Builds a compiled zone of version 2 with two kinds and one change.

@@ -60,6 +60,21 @@ pub(super) fn is_compact(digits: &str) -> bool {
 
 /// Returns the milliseconds since 1970 of a text in lower case.
 pub(super) fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
+    let time_ms = parse_in(text, local, now_ms)?;
+    if let Some(posix) = &local.posix
+        && let Ok(posix_ms) = parse_in(text, posix, now_ms)
+        && posix_ms != time_ms
+    {
+        return Err(Error::TwoLocalZones {
+            origin: local.origin.clone(),
+            java: local.format_iso(time_ms),
+            posix: posix.format_iso(posix_ms),
+        });
+    }
+    Ok(time_ms)
+}
+
+fn parse_in(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     let mut parts = Parts { has_txnlog_form: has_txnlog_form(text), ..Parts::default() };
     for word in text.split_whitespace().map(|word| word.trim_end_matches(',')) {
         parts.add(word).ok_or(Error::Time)?;
@@ -73,8 +88,16 @@ pub(super) fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, E
     };
 
     let now_seconds = now_ms.div_euclid(1000);
+    let local_offset = local.zone().offset_seconds(now_seconds);
+    // No region lies outside of -12:00 to +14:00, but the tools print such an offset if `TZ` has it.
+    let is_plausible =
+        |offset| (-12 * 3600..=14 * 3600).contains(&offset) || offset == local_offset;
+    if !parts.offset_seconds.is_none_or(is_plausible) {
+        return Err(Error::Time);
+    }
+
     let offset_now = parts.offset_seconds.or_else(|| parts.zone.and_then(known_offset_seconds));
-    let offset_now = offset_now.unwrap_or_else(|| local.zone().offset_seconds(now_seconds));
+    let offset_now = offset_now.unwrap_or(local_offset);
     let today = EPOCH + SignedDuration::from_secs(now_seconds + i64::from(offset_now));
     let date = parts.date(today.date())?;
     if parts.weekday.is_some_and(|weekday| weekday != date.weekday().to_monday_one_offset()) {
@@ -229,12 +252,12 @@ fn time_of_day(text: &str, is_pm: Option<bool>) -> Result<Time, Error> {
     Time::new(hour, minute, second, ms * 1_000_000).map_err(|_| Error::OutOfRange)
 }
 
-/// Parses `+01:00`, `-0530` or `+2`. No zone lies outside of -12:00 to +14:00.
+/// Parses `+01:00`, `-0530` or `+2`.
 fn offset_seconds(text: &str) -> Option<i32> {
     let [hours, minutes, seconds] = split_clock(&text[1..])?.map(i32::from);
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let offset = sign * (hours * 3600 + minutes * 60 + seconds);
-    (minutes < 60 && (-12 * 3600..=14 * 3600).contains(&offset)).then_some(offset)
+    (minutes < 60).then_some(offset)
 }
 
 fn known_offset_seconds(zone: &str) -> Option<i32> {
