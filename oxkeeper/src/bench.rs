@@ -4,10 +4,11 @@
 //! It uses only ephemeral znodes under a container node, so the servers clean up even if this
 //! process is killed.
 
+use crate::common::session::{self, OpenError};
 use hdrhistogram::Histogram;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::client::{AclRef, CreateMode, Operation};
-use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, ZooKeeper};
+use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, Security, ZooKeeper};
 use oxkeeper_java_text::os_error_text;
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -171,17 +172,16 @@ pub(crate) fn run(load: &Workload) -> Result<u8, Failure> {
 }
 
 fn open(servers: &str) -> Result<ZooKeeper, Failure> {
-    let failed = |reason: String| Failure::unexpected(format!("{servers}: {reason}"));
-    let session = ZooKeeper::connect(servers, SESSION_TIMEOUT_MS)
-        .map_err(|error| failed(error.to_string()))?;
-    if session.wait_connected(TIMEOUT).is_connected() {
-        Ok(session)
-    } else {
-        Err(failed(format!(
-            "cannot open a session within {} s; check the servers with `oxkeeper status`",
-            TIMEOUT.as_secs()
-        )))
-    }
+    session::open(servers, Security::of_process(), SESSION_TIMEOUT_MS, TIMEOUT).map_err(|error| {
+        Failure::unexpected(match error {
+            OpenError::TimedOut(timeout) => format!(
+                "{servers}: cannot open a session within {} s; check the servers with `oxkeeper \
+                 status`",
+                timeout.as_secs()
+            ),
+            OpenError::Failed(_) => format!("{servers}: {error}"),
+        })
+    })
 }
 
 /// Sends a request for each path, in batches, and waits for all replies.

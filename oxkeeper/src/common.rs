@@ -5,5 +5,6 @@ pub(crate) mod locate;
 pub(crate) mod output;
 pub(crate) mod point_in_time;
 pub(crate) mod security;
+pub(crate) mod session;
 pub(crate) mod signals;
 pub(crate) mod url;

@@ -7,12 +7,22 @@ use oxkeeper_cli::formats::credentials::{self, CredentialsError};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::{Properties, Security};
 use std::path::Path;
+use std::sync::OnceLock;
 
 /// Help for [`extract_client_properties`].
 pub(crate) const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
                         -Dzookeeper.client.secure=true and \
                         -Dzookeeper.ssl.trustStore.location=FILE. Pass them as arguments, in \
                         CLIENT_JVMFLAGS, or with -client-configuration FILE.";
+
+/// The settings with SASL of `status --cluster`, or why they cannot be loaded.
+static OPTIONAL_LOGIN: OnceLock<Result<Security, String>> = OnceLock::new();
+
+/// Returns the settings for a session of a subcommand that otherwise needs no SASL, if the user has
+/// configured a login.
+pub(crate) fn optional_login() -> Option<Result<Security, String>> {
+    OPTIONAL_LOGIN.get().filter(|login| login.as_ref().map_or(true, Security::has_login)).cloned()
+}
 
 /// Removes `-Dname=value` and `-client-configuration FILE` from the arguments, and applies them to
 /// all later connections of this process.
@@ -41,8 +51,15 @@ pub(crate) fn extract_client_properties(
     }
 
     let properties = client_properties(definitions, file)?;
-    // `preflight` and `bench` open sessions, which may need SASL. The other subcommands send only
-    // four-letter commands.
+    // Kerberos must be configured before a thread starts. An error matters only once a member
+    // turns out to need a session.
+    if subcommand == "status" && rest.iter().any(|argument| argument == "--cluster") {
+        let login = Security::from_properties(&properties).map_err(|error| error.to_string());
+        OPTIONAL_LOGIN.get_or_init(|| login);
+    }
+
+    // `preflight` and `bench` open sessions, which may need SASL. The other subcommands serve as
+    // health probes, which must work without a ticket or a KDC.
     if matches!(subcommand, "preflight" | "bench") {
         apply(&properties)?
     } else {

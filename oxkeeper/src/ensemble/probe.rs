@@ -4,12 +4,13 @@
 //! ZooKeeper 3.5, is asked for `/zookeeper/config` in a short session. ZooKeeper 3.4 allows `conf`,
 //! but lists its members neither there nor in a znode.
 
+use crate::common::{security, session};
 use crate::ensemble::endpoint::Endpoint;
 use crate::ensemble::release::Build;
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::srvr::Srvr;
-use oxkeeper_driver::Builder;
+use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, Member, MemberAddress};
 use std::collections::BTreeMap;
 use std::net::TcpStream;
@@ -186,16 +187,31 @@ pub(crate) fn parse_membership(text: &str) -> Result<Config, String> {
     Config::from_entries(entries).map_err(|error| error.to_string())
 }
 
+/// Reads the members with the optional login, or else without: most servers need none for that.
 fn read_config_znode(endpoint: &Endpoint, timeout: Duration) -> Result<Config, String> {
+    let server = endpoint.address.to_string();
+    let read = |security| read_config_in_session(&server, security, timeout);
+    let reason = match security::optional_login().map(|login| login.and_then(read)) {
+        None => return read(endpoint.security.clone()),
+        Some(Ok(config)) => return Ok(config),
+        Some(Err(reason)) => reason,
+    };
+
+    let Ok(config) = read(endpoint.security.clone()) else { return Err(reason) };
+    eprintln!("{server}: {reason}; the members were read without SASL");
+    Ok(config)
+}
+
+fn read_config_in_session(
+    server: &str,
+    security: Security,
+    timeout: Duration,
+) -> Result<Config, String> {
     let failed = |error: oxkeeper_driver::Error| {
         format!("conf is not in its whitelist, and /zookeeper/config cannot be read ({error})")
     };
-    let builder =
-        Builder::new(&endpoint.address.to_string(), SESSION_TIMEOUT_MS).map_err(failed)?;
-    let session = builder.security(endpoint.security.clone()).start().map_err(failed)?;
-    if !session.wait_connected(timeout).is_connected() {
-        return Err(format!("cannot open a session within {} ms", timeout.as_millis()));
-    }
+    let session = session::open(server, security, SESSION_TIMEOUT_MS, timeout)
+        .map_err(|error| error.to_string())?;
 
     let read = session.get_config(false);
     session.close();

@@ -22,11 +22,12 @@ type Found = (Option<i64>, Address);
 pub(super) fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     let mut cluster = Cluster::default();
     let mut seen: Vec<Found> = Vec::new();
-    let id_at = |address: &Address| membership(address, timeout)?.0;
+    let id_at = |address: &Address| membership(address, timeout).and_then(|((id, _), _)| id);
     for server in named {
         let queried = Address::parse(server)?;
         let found = match membership(&queried, timeout) {
-            Some(listed) => {
+            Some((listed, failure)) => {
+                cluster.problems.extend(failure.map(|reason| format!("{queried}: {reason}")));
                 addresses(queried, &listed, &view::resolve, &id_at, &mut cluster.problems)
             }
             // `run` reports a server that is down.
@@ -49,8 +50,9 @@ pub(super) fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Fai
     Ok(cluster)
 }
 
-/// Asks a server for its id and its members; `None` if it is down or standalone.
-fn membership(server: &Address, timeout: Duration) -> Option<Membership> {
+/// Asks a server for its id and its members, or else why these are unknown. `None` if it is down or
+/// standalone.
+fn membership(server: &Address, timeout: Duration) -> Option<(Membership, Option<String>)> {
     let Responses { srvr, hlth, .. } = Responses::query(server, timeout);
     srvr.ok().filter(|srvr| Srvr(srvr).mode() != Some("standalone"))?;
 
@@ -58,7 +60,7 @@ fn membership(server: &Address, timeout: Duration) -> Option<Membership> {
         return Some(view::query_members(server, timeout));
     };
     let (listed_id, members) = view::members_in_health(&health);
-    Some((listed_id.or(health.sid), members))
+    Some(((listed_id.or(health.sid), members), None))
 }
 
 /// Returns whether two addresses have the same port, and hosts with a name or address in common.

@@ -83,7 +83,7 @@ impl ServerView {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
-        let (id, members) = query_members(&self.address, timeout);
+        let ((id, members), _) = query_members(&self.address, timeout);
         self.id = id;
         self.members = members;
     }
@@ -104,14 +104,13 @@ pub(super) fn members_in_health(health: &Health) -> Membership {
     (id, listed().filter_map(listed_in_health).collect())
 }
 
-/// Asks a server that does not answer `hlth`.
-pub(super) fn query_members(server: &Address, timeout: Duration) -> Membership {
+/// Asks a server that does not answer `hlth`. Also returns why its members are unknown, if they are.
+pub(super) fn query_members(server: &Address, timeout: Duration) -> (Membership, Option<String>) {
     let (conf, config) = probe::fetch_configuration(server, timeout);
+    let id = conf.get("serverId").and_then(|id| id.parse().ok());
     let members = config.iter().flat_map(|config| &config.members);
-    (
-        conf.get("serverId").and_then(|id| id.parse().ok()),
-        members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect(),
-    )
+    let members = members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect();
+    ((id, members), config.err())
 }
 
 fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {

@@ -131,6 +131,9 @@ impl Session {
             && !session.initial_connect.wait_for_connection(wait)
             && !interrupt::is_pending()
         {
+            if session.state() == State::AuthFailed {
+                return Err(CallError::Keeper(ErrorCode::AUTH_FAILED, None).into());
+            }
             session.close();
             let loss = CallError::Keeper(ErrorCode::CONNECTION_LOSS, None).text();
             let exception = "org.apache.zookeeper.KeeperException$ConnectionLossException";

@@ -17,6 +17,8 @@ pub enum LogEvent {
     AuthAnswered,
     /// The server has rejected the SASL credentials.
     SaslRejected,
+    /// A SASL step has failed in the client, for example because the KDC has refused a ticket.
+    SaslFailed,
     /// A read-only client has found a server that accepts writes.
     ReadWriteServerFound,
     /// The client is closing its session.

@@ -482,7 +482,7 @@ impl Engine {
             }
             Err(reason) => {
                 let text = format!("SASL authentication failed: {reason}");
-                turn.log.push((Level::Error, LogEvent::Other, text));
+                turn.log.push((Level::Error, LogEvent::SaslFailed, text));
                 return self.client.handle(now_ms, Input::Sasl(SaslStep::Failed));
             }
         };

@@ -83,6 +83,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "common::url",
             "common::signals",
             "common::security",
+            "common::session",
             "common::locate",
             "common::point_in_time",
             "ensemble::release",
