@@ -44,7 +44,7 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     if is_dry_run || arguments.has_switch("add") || arguments.has_switch("remove") {
         let edit = parse_edit(context, &arguments)?;
         let max_depth = if is_recursive { usize::MAX } else { 0 };
-        return bulk::edit(context, path, max_depth, &edit, is_dry_run);
+        return bulk::edit(context, path, max_depth, edit, is_dry_run);
     }
 
     let acl = parse(context, arguments.operand(2));

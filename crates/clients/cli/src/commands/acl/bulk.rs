@@ -1,6 +1,6 @@
 //! The forms of `setAcl` that may change many znodes: `-R`, `--add`, `--remove` and `--dry-run`.
 
-use super::edit::{Edit, names};
+use super::edit::Edit;
 use crate::commands::Context;
 use crate::commands::admin_rpc::format_cell;
 use crate::commands::scan::Scan;
@@ -85,7 +85,7 @@ pub(super) fn edit(
     context: &Context<'_>,
     root: &str,
     max_depth: usize,
-    edit: &Edit,
+    edit: Edit,
     is_dry_run: bool,
 ) -> Result<(), Failure> {
     path::validate(root, false).map_err(CallError::Path)?;
@@ -96,15 +96,7 @@ pub(super) fn edit(
         }
     };
     let writes = Writes::new(context.session, &mut listener);
-    let mut editor = Editor {
-        context,
-        scan: &scan,
-        edit,
-        is_dry_run,
-        writes,
-        is_complete: true,
-        unseen: edit.removals().to_vec(),
-    };
+    let mut editor = Editor { context, scan: &scan, edit, is_dry_run, writes, is_complete: true };
 
     let sent = scan.walk(&[root.to_owned()], max_depth, |batch| {
         context.read_acls(batch, |znode, reply| editor.visit(znode, znode.depth < max_depth, reply))
@@ -112,11 +104,11 @@ pub(super) fn edit(
     let result = sent.and(editor.writes.finish().map_err(Failure::from));
     let tally = editor.writes.tally;
     let is_complete = editor.is_complete && tally.failed == 0;
-    let unseen = editor.unseen;
+    let edit = editor.edit;
     let scanned = scan.finish();
 
     // That is normal in a second run, but may also be a typing error.
-    for entry in unseen.iter().filter(|_| result.is_ok()) {
+    for entry in edit.unseen_removals().iter().filter(|_| result.is_ok()) {
         let user = format_cell(format!("{}:{}", entry.scheme, acl::split_digest(&entry.id).0));
         context.console.error(&format!("Warning: no ACL has the entry of {user} in --remove"));
     }
@@ -130,13 +122,11 @@ pub(super) fn edit(
 struct Editor<'a> {
     context: &'a Context<'a>,
     scan: &'a Scan<'a>,
-    edit: &'a Edit,
+    edit: Edit,
     is_dry_run: bool,
     writes: Writes<'a>,
     /// False once a znode was skipped although it may need the change.
     is_complete: bool,
-    /// The entries of `--remove` whose identity no ACL has had so far.
-    unseen: Vec<Acl>,
 }
 
 impl Editor<'_> {
@@ -165,7 +155,6 @@ impl Editor<'_> {
             self.scan.report(path, code);
         }
 
-        self.unseen.retain(|given| old.iter().all(|entry| names(given, entry) == Some(false)));
         match self.edit.apply(&old) {
             Ok(None) => self.writes.tally.skipped += 1,
             Ok(Some(new)) if self.is_dry_run => {

@@ -6,17 +6,91 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::perms;
+use std::collections::HashMap;
 
 const MASKED: &str = "its ACL has a masked password hash; authenticate with ADMIN permission";
 const LAST_ADMIN: &str = "it would lose its last entry with ADMIN permission";
 const LAST_ENTRY: &str = "it would lose its last entry";
+/// What an entry of `--remove` without permissions revokes: every bit, and so the entry itself.
+const WHOLE_ENTRY: i32 = -1;
 
 /// A change of an ACL.
 pub(super) enum Edit {
     /// Replaces all entries.
     Replace(Vec<Acl>),
     /// Revokes the permissions in `remove`, and then grants those in `add`.
-    Entries { add: Vec<Acl>, remove: Vec<Acl> },
+    Entries { add: Vec<Acl>, remove: Removals },
+}
+
+/// The entries of `--remove`, indexed so that an edit takes linear time.
+pub(super) struct Removals {
+    entries: Vec<Acl>,
+    by_key: HashMap<Key, Removal>,
+}
+
+#[derive(Default)]
+struct Removal {
+    perms: i32,
+    /// Whether an ACL has had this key.
+    is_seen: bool,
+}
+
+/// A way in which an entry of `--remove` can name a stored entry.
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    /// By scheme and id.
+    Id(String, String),
+    /// By a digest user, with any hash.
+    User(String),
+    /// Perhaps by a digest user and a hash, if the stored hash is masked.
+    MaskedUser(String),
+}
+
+impl Key {
+    fn of_given(entry: &Acl) -> Vec<Self> {
+        let id = Self::Id(entry.scheme.clone(), entry.id.clone());
+        match split_digest(&entry.id) {
+            _ if entry.scheme != "digest" => vec![id],
+            (user, None) => vec![Self::User(user.to_owned())],
+            (user, Some(_)) => vec![id, Self::MaskedUser(user.to_owned())],
+        }
+    }
+}
+
+impl Removals {
+    fn new(entries: Vec<Acl>) -> Self {
+        let mut by_key = HashMap::<Key, Removal>::new();
+        for entry in &entries {
+            for key in Key::of_given(entry) {
+                let perms = if entry.perms == 0 { WHOLE_ENTRY } else { entry.perms };
+                by_key.entry(key).or_default().perms |= perms;
+            }
+        }
+        Self { entries, by_key }
+    }
+
+    /// Returns the permissions to revoke for a key, and notes that an ACL has it.
+    fn look_up(&mut self, key: Key) -> i32 {
+        let Some(removal) = self.by_key.get_mut(&key) else { return 0 };
+        removal.is_seen = true;
+        removal.perms
+    }
+
+    /// Revokes permissions of a stored entry. Returns whether it has lost its last one, or `None`
+    /// if its masked hash hides whether it is meant.
+    fn revoke(&mut self, entry: &mut Acl) -> Option<bool> {
+        let user = || split_digest(&entry.id).0.to_owned();
+        let mut revoked = self.look_up(Key::Id(entry.scheme.clone(), entry.id.clone()));
+        if entry.scheme == "digest" {
+            revoked |= self.look_up(Key::User(user()));
+        }
+        let in_doubt = if is_masked(entry) { self.look_up(Key::MaskedUser(user())) } else { 0 };
+
+        let affects = |bits: i32, perms: i32| bits == WHOLE_ENTRY || bits & perms != 0;
+        let is_emptied = affects(revoked, entry.perms) && entry.perms & !revoked == 0;
+        entry.perms &= !revoked;
+        (is_emptied || !affects(in_doubt, entry.perms)).then_some(is_emptied)
+    }
 }
 
 impl Edit {
@@ -32,46 +106,37 @@ impl Edit {
         } else if add.iter().any(|entry| entry.perms == 0) {
             "--add needs permissions in each entry"
         } else {
-            return Ok(Self::Entries { add, remove });
+            return Ok(Self::Entries { add, remove: Removals::new(remove) });
         };
         Err(Failure::refused(problem))
     }
 
-    /// Returns the entries of `--remove`.
-    pub(super) fn removals(&self) -> &[Acl] {
-        match self {
-            Self::Replace(_) => &[],
-            Self::Entries { remove, .. } => remove,
-        }
+    /// Returns the entries of `--remove` whose identity no ACL has had so far.
+    pub(super) fn unseen_removals(&self) -> Vec<&Acl> {
+        let Self::Entries { remove, .. } = self else { return Vec::new() };
+        let is_unseen = |key: &Key| !remove.by_key[key].is_seen;
+        remove.entries.iter().filter(|entry| Key::of_given(entry).iter().all(is_unseen)).collect()
     }
 
     /// Returns the new ACL, or `None` if it needs no change.
     ///
     /// # Errors
     /// Why the znode must be skipped.
-    pub(super) fn apply(&self, old: &[Acl]) -> Result<Option<Vec<Acl>>, &'static str> {
+    pub(super) fn apply(&mut self, old: &[Acl]) -> Result<Option<Vec<Acl>>, &'static str> {
         let (add, remove) = match self {
             Self::Replace(new) => return Ok((new != old).then(|| new.clone())),
             Self::Entries { add, remove } => (add, remove),
         };
 
         let mut new = old.to_vec();
-        let mut is_revoked = vec![false; old.len()];
-        for (entry, is_revoked) in new.iter_mut().zip(&mut is_revoked) {
-            for revoked in remove {
-                let bits = if revoked.perms == 0 { perms::ALL } else { revoked.perms };
-                let is_affected = entry.perms & bits != 0 || revoked.perms == 0;
-                if is_affected && names(revoked, entry).ok_or(MASKED)? {
-                    entry.perms &= !bits;
-                    *is_revoked = true;
-                }
-            }
+        // Look at all entries before failing, so that each counts as seen.
+        let emptied: Vec<_> = new.iter_mut().map(|entry| remove.revoke(entry)).collect();
+        if emptied.contains(&None) {
+            return Err(MASKED);
         }
-        for granted in add {
-            grant(&mut new, granted);
-        }
-        let mut is_revoked = is_revoked.into_iter();
-        new.retain(|entry| !is_revoked.next().unwrap_or(false) || entry.perms != 0);
+        grant(&mut new, add);
+        let mut emptied = emptied.into_iter().flatten();
+        new.retain(|entry| !emptied.next().unwrap_or(false) || entry.perms != 0);
 
         let has_admin = |acl: &[Acl]| acl.iter().any(|entry| entry.perms & perms::ADMIN != 0);
         if new == old {
@@ -102,27 +167,22 @@ fn is_pattern(entry: &Acl) -> bool {
     entry.scheme.contains('*') || (!is_certificate && split_digest(&entry.id).0.contains('*'))
 }
 
-/// Returns whether `given` has the identity of `entry`, or `None` if a masked hash hides that.
-pub(super) fn names(given: &Acl, entry: &Acl) -> Option<bool> {
-    if given.scheme != "digest" || entry.scheme != "digest" || given.id == entry.id {
-        return Some(given.scheme == entry.scheme && given.id == entry.id);
+fn grant(acl: &mut Vec<Acl>, granted: &[Acl]) {
+    // An identity may have several entries. This has its first one, and all its permissions.
+    let identity = |entry: &Acl| (entry.scheme.clone(), entry.id.clone());
+    let mut held = HashMap::new();
+    for (at, entry) in acl.iter().enumerate() {
+        let (_, perms) = held.entry(identity(entry)).or_insert((at, 0));
+        *perms |= entry.perms;
     }
 
-    let (user, hash) = split_digest(&given.id);
-    let is_same_user = user == split_digest(&entry.id).0;
-    match hash {
-        Some(_) if is_same_user && is_masked(entry) => None,
-        hash => Some(is_same_user && hash.is_none()),
-    }
-}
-
-fn grant(acl: &mut Vec<Acl>, granted: &Acl) {
-    // An identity may have several entries.
-    let is_same = |entry: &Acl| entry.scheme == granted.scheme && entry.id == granted.id;
-    let held = acl.iter().filter(|entry| is_same(entry)).fold(0, |all, entry| all | entry.perms);
-    match acl.iter_mut().find(|entry| is_same(entry)) {
-        Some(entry) => entry.perms |= granted.perms & !held,
-        None => acl.push(granted.clone()),
+    for entry in granted {
+        let (at, perms) = held.entry(identity(entry)).or_insert((acl.len(), 0));
+        match acl.get_mut(*at) {
+            Some(first) => first.perms |= entry.perms & !*perms,
+            None => acl.push(entry.clone()),
+        }
+        *perms |= entry.perms;
     }
 }
 
@@ -154,6 +214,9 @@ mod tests {
         for (old, add, remove, expected) in [
             ("ip:1:ra", "ip:2:r", "", Ok("ip:1:ra,ip:2:r")),
             ("ip:1:ra", "ip:1:w", "", Ok("ip:1:rwa")),
+            ("ip:1:a", "ip:3:r,ip:2:r,ip:3:w", "", Ok("ip:1:a,ip:3:rw,ip:2:r")),
+            ("ip:1:a,ip:2:crw", "", "ip:2:r,ip:2:w", Ok("ip:1:a,ip:2:c")),
+            ("ip:1:a,digest:u:x:r", "", "digest:u:A:r,digest:u:*:", Ok("ip:1:a")),
             ("ip:1:r,ip:1:a", "ip:1:a", "ip:2:r", Ok("")),
             ("ip:1:a,ip:2:r", "ip:1:a", "ip:1:", Ok("")),
             ("ip:1:rwa,ip:1:w,ip:2:", "", "ip:1:w", Ok("ip:1:ra,ip:2:")),
@@ -167,7 +230,8 @@ mod tests {
             ("ip:1:ra,ip:2:r", "", "ip:1:a", Err(LAST_ADMIN)),
             ("ip:1:r", "", "ip:1:r", Err(LAST_ENTRY)),
         ] {
-            let new = Edit::Entries { add: acl(add), remove: acl(remove) }.apply(&acl(old));
+            let new = Edit::Entries { add: acl(add), remove: Removals::new(acl(remove)) }
+                .apply(&acl(old));
             assert_eq!(new.map(Option::unwrap_or_default), expected.map(acl), "{old} {remove}");
         }
     }

@@ -16,17 +16,26 @@ impl Glob {
     pub(super) fn new(pattern: &str, ignores_case: bool) -> Option<Self> {
         let mut regex = String::from(if ignores_case { r"(?is)\A" } else { r"(?s)\A" });
         let mut rest = pattern.chars();
+        // After an unclosed `[`, each `]` belongs to a named class. Searching for one again from
+        // every other `[` would take quadratic time.
+        let mut is_unclosed = false;
         while let Some(character) = rest.next() {
             match character {
                 '*' => regex += ".*",
                 '?' => regex += ".",
                 '\\' => regex += &literal(rest.next()?),
+                '[' if is_unclosed && named_class(rest.as_str()).is_none() => {
+                    regex += &literal('[');
+                }
                 '[' => match bracket_expression(rest.as_str()) {
                     Some((class, after)) => {
                         regex += &class;
                         rest = after.chars();
                     }
-                    None => regex += &literal('['),
+                    None => {
+                        regex += &literal('[');
+                        is_unclosed = true;
+                    }
                 },
                 _ => regex += &literal(character),
             }
@@ -46,6 +55,12 @@ fn literal(character: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(character))
 }
 
+/// Splits the text after a `[` into the name of a class, as in `:alpha:]`, and the rest.
+fn named_class(text: &str) -> Option<(&'static str, &str)> {
+    let text = text.strip_prefix(':')?;
+    CLASSES.iter().find_map(|name| Some((*name, text.strip_prefix(name)?.strip_prefix(":]")?)))
+}
+
 /// Translates the text after a `[`, and returns the class and the text after its `]`. Returns
 /// `None` if there is no `]`.
 fn bracket_expression(text: &str) -> Option<(String, &str)> {
@@ -53,9 +68,7 @@ fn bracket_expression(text: &str) -> Option<(String, &str)> {
     let mut rest = negated.unwrap_or(text);
     let mut members = String::new();
     loop {
-        if let Some((name, after)) = rest.strip_prefix("[:").and_then(|it| it.split_once(":]"))
-            && CLASSES.contains(&name)
-        {
+        if let Some((name, after)) = rest.strip_prefix('[').and_then(named_class) {
             members += &format!("[:{name}:]");
             rest = after;
             continue;
@@ -98,6 +111,7 @@ mod tests {
             ("[a&&b]", "&", "c"),
             ("[[:digit:]_]x", "7x", "dx"),
             ("[a", "[a", "a"),
+            ("[[a[:digit:]", "[[ad", "7"),
             (r"\*", "*", "a"),
             ("", "", "a"),
             ("A", "A", "a"),
@@ -112,6 +126,13 @@ mod tests {
     fn many_stars_do_not_hide_a_match_in_a_long_name() {
         let glob = Glob::new(&("*a".repeat(20) + "b*"), false).unwrap();
         assert!(glob.matches(&("a".repeat(20) + "b" + &"a".repeat(100_000))));
+    }
+
+    #[test]
+    fn many_unclosed_brackets_are_literal() {
+        for text in ["[".repeat(30_000), "[:".repeat(15_000)] {
+            assert!(Glob::new(&text, false).unwrap().matches(&text));
+        }
     }
 
     #[test]
