@@ -40,21 +40,25 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     let at = jvm::main_class_index(arguments)?;
     let class = arguments[at].strip_prefix(jvm::MAIN_CLASS_PREFIX)?;
 
-    // A safeguard such as `--dry-run` must not be ignored like a JVM flag.
-    let mut flags = arguments[..at].iter().filter(|argument| argument.starts_with('-'));
-    if let Some(flag) = flags.find(|flag| oxkeeper_cli::is_extension_option(flag, None)) {
+    // A safeguard such as `--dry-run` or `-n` must not be ignored like a JVM flag.
+    let flags = &arguments[..at];
+    let is_unknown = |flag: &str| flag.starts_with('-') && !jvm::is_flag(flag);
+    let is_refused = |flag: &&String| {
+        is_unknown(flag)
+            && (class == "server.PurgeTxnLog" || oxkeeper_cli::is_extension_option(flag, None))
+    };
+    if let Some(flag) = flags.iter().find(is_refused) {
         eprintln!("{flag} is not supported before the class name; nothing was run");
         return Some(ExitCode::from(EXIT_INVALID_INVOCATION));
     }
 
-    let flags = &arguments[..at];
     let rest = &arguments[at + 1..];
     calendar::apply_user_timezone(flags, |name| std::env::var(name).ok());
     let result = match class {
         "ZooKeeperMain" => {
-            // The client's properties come before the class.
-            let properties = flags.iter().filter(|flag| flag.starts_with("-D"));
-            let arguments = properties.chain(rest).cloned();
+            // The client's properties come before the class. It also judges unknown options.
+            let options = flags.iter().filter(|flag| flag.starts_with("-D") || is_unknown(flag));
+            let arguments = options.chain(rest).cloned();
             return Some(oxkeeper_cli::main(arguments, &version::full()));
         }
         "client.FourLetterWordMain" => four_letter_word_main(flags, rest),

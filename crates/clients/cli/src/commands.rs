@@ -160,7 +160,7 @@ impl Arguments {
     /// Returns the failure for more operands than the command takes. It does not quote them,
     /// because they may be part of a password.
     fn surplus(&self) -> Failure {
-        Failure::refused(format!(
+        Failure::skipped(format!(
             "Too many arguments; the command was not run. Put a value with spaces in quotes.\n{}",
             self.command.usage()
         ))
@@ -177,7 +177,7 @@ impl Arguments {
 
         let version = text::java_number(operand, 10).map_err(|_| self.surplus())?;
         if option.is_some() && text::version(option)? != version {
-            return Err(Failure::refused("-v and the last argument name different versions"));
+            return Err(Failure::skipped("-v and the last argument name different versions"));
         }
         Ok(version)
     }
@@ -191,7 +191,7 @@ impl Arguments {
             (None, Some((switch, _))) => format!("--{switch}"),
             (None, None) => return Ok(()),
         };
-        Err(Failure::refused(format!("{name} may be given only once; the command was not run")))
+        Err(Failure::skipped(format!("{name} may be given only once; the command was not run")))
     }
 
     /// Supports the old forms `get path watch`, `ls path watch` and `stat path watch`: the third
@@ -291,7 +291,7 @@ impl Command {
             let (name, attached) = long.and_then(|long| long.split_once('=')).unzip();
             match self.switches.iter().find(|row| name.or(long) == Some(row.name)) {
                 Some(row) if row.has_value() => {
-                    let missing = || Failure::refused(format!("--{} needs a value", row.name));
+                    let missing = || Failure::skipped(format!("--{} needs a value", row.name));
                     let value = attached.map(str::to_owned).or_else(|| remaining.next());
                     found.push((row.name, Some(value.ok_or_else(missing)?)));
                 }
@@ -330,6 +330,22 @@ impl Command {
 
         let has_own_parser = self.arity == Arity::Ignored;
         let switches = if has_own_parser { Vec::new() } else { self.take_switches(&mut tokens)? };
+
+        let is_extension = !self.is_in_zkcli() || !switches.is_empty();
+        let result = self.parse(tokens, switches).and_then(|arguments| run(context, arguments));
+        if is_extension { result.map_err(Failure::into_skipped) } else { result }
+    }
+
+    fn is_in_zkcli(&self) -> bool {
+        ZKCLI_COMMANDS.iter().any(|row| row.name == self.name)
+    }
+
+    /// Parses the tokens that remain after the switches, and checks their number.
+    fn parse(
+        &'static self,
+        tokens: Vec<String>,
+        switches: Vec<Switch>,
+    ) -> Result<Arguments, Failure> {
         let parsed = self.parse_options(&tokens)?;
         let arguments = Arguments { parsed, tokens, switches, command: self };
 
@@ -347,7 +363,7 @@ impl Command {
         if self.is_change {
             arguments.reject_conflicting_options()?;
         }
-        run(context, arguments)
+        Ok(arguments)
     }
 
     fn parse_options(&self, tokens: &[String]) -> Result<Parsed, Failure> {
@@ -367,9 +383,12 @@ impl Command {
         }
 
         // Only zkCli's own commands report an error as Java's exception.
-        let is_zkcli_command = ZKCLI_COMMANDS.iter().any(|row| row.name == self.name);
         self.options.parse(tokens).map_err(|error| {
-            if is_zkcli_command { error.into() } else { Failure::invalid_option(self.name, &error) }
+            if self.is_in_zkcli() {
+                error.into()
+            } else {
+                Failure::invalid_option(self.name, &error)
+            }
         })
     }
 }

@@ -46,8 +46,8 @@ use terminal::interrupt;
 /// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command
 /// `version` prints `version`.
 ///
-/// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid
-/// client configuration.
+/// Returns the exit code: that of the last command, 127 for an unknown command, 2 for an invalid
+/// client configuration, or 1 if a script has skipped a line.
 pub fn main(arguments: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
     let code = run(arguments, version);
     interrupt::reset();
@@ -77,6 +77,12 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
 
     let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let command = std::mem::take(&mut invocation.command);
+    let refusal_of_changes = invocation.refusal_of_changes();
+    if let Some(refusal) = &refusal_of_changes
+        && commands::is_change(&command)
+    {
+        return fail(&console, refusal);
+    }
     if command.first().is_some_and(|name| name == "top") {
         let result = run_top(&invocation, &command[1..], is_terminal);
         return result.map_or_else(|failure| fail(&console, &failure), |()| 0);
@@ -97,7 +103,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
         Err(failure) => return fail(&console, &failure),
     };
     let shell = Shell::new(target, session, console, version.to_owned(), is_terminal);
-    if command.is_empty() { shell.run_lines() } else { shell.run_single(command) }
+    if command.is_empty() { shell.run_lines(refusal_of_changes) } else { shell.run_single(command) }
 }
 
 fn connect(invocation: &Invocation, console: &Arc<Console>) -> Result<(Session, Target), Failure> {

@@ -8,7 +8,7 @@ pub mod manual;
 pub(crate) mod suggestion;
 
 use crate::commands::{self, CommonOptions, Context};
-use crate::formats::failure::{EXIT_INTERRUPTED, Failure};
+use crate::formats::failure::{EXIT_INTERRUPTED, Failure, Origin};
 use crate::formats::text;
 use crate::formats::tokens::{self, Line};
 use crate::session::{Session, Target};
@@ -39,10 +39,16 @@ pub(crate) struct Shell {
     exit_code: u8,
     /// Whether standard input and standard output are both a terminal.
     is_terminal: bool,
+    /// Set if an option before the command was ignored.
+    refusal_of_changes: Option<Failure>,
+    /// Whether the current line was refused, although zkCli makes no such refusal.
+    is_line_skipped: bool,
 }
 
 /// Number of lines that `history` prints before the current one.
 const HISTORY_SHOWN: i32 = 10;
+/// Number of skipped lines that the end of a script names.
+const MAX_NAMED_LINES: usize = 20;
 
 impl Shell {
     /// Creates a shell for a session.
@@ -64,6 +70,8 @@ impl Shell {
             last_tokens: None,
             exit_code: 0,
             is_terminal,
+            refusal_of_changes: None,
+            is_line_skipped: false,
         }
     }
 
@@ -75,7 +83,8 @@ impl Shell {
     }
 
     /// Runs lines until the end of the input, and returns the exit code.
-    pub(crate) fn run_lines(mut self) -> u8 {
+    pub(crate) fn run_lines(mut self, refusal_of_changes: Option<Failure>) -> u8 {
+        self.refusal_of_changes = refusal_of_changes;
         if !self.console.is_json() {
             self.console.line("Welcome to ZooKeeper!");
             // Scripts look for this line of Java's client, which tells whether there is a prompt.
@@ -96,18 +105,20 @@ impl Shell {
         self.exit_code
     }
 
+    /// Runs a script, which fails if it has skipped a line.
     fn read_lines(&mut self) {
-        loop {
+        let mut skipped = Vec::new();
+        for number in 1u64.. {
             // The lock is not kept: `import -` and `set --file -` read the rest of the input.
             let read = bounded::read_line(std::io::stdin().lock());
             let line = match read {
-                Ok(line) if line.is_empty() => return,
+                Ok(line) if line.is_empty() => break,
                 Ok(line) => line,
                 // The script cannot continue, because the next line may never begin.
                 Err(error) => {
                     let message = format!("Cannot read standard input: {}", os_error_text(&error));
                     let _ = self.report(&Failure::refused(message));
-                    return;
+                    break;
                 }
             };
 
@@ -115,9 +126,18 @@ impl Shell {
                 .iter()
                 .rposition(|byte| !matches!(byte, b'\n' | b'\r'))
                 .map_or(0, |last| last + 1);
-            if self.run_line(&line[..end]).is_break() {
-                return;
+            let flow = self.run_line(&line[..end]);
+            if std::mem::take(&mut self.is_line_skipped) {
+                skipped.push(number);
             }
+            if flow.is_break() {
+                break;
+            }
+        }
+
+        // A person who types the lines has seen each refusal.
+        if !skipped.is_empty() && !std::io::stdin().is_terminal() {
+            let _ = self.report(&skipped_lines_failure(&skipped));
         }
     }
 
@@ -237,6 +257,8 @@ impl Shell {
 
     fn report(&mut self, failure: &Failure) -> ControlFlow<()> {
         self.exit_code = failure.exit_code();
+        self.is_line_skipped |=
+            matches!(failure, Failure::Refused { origin: Origin::Oxkeeper, .. });
         self.console.failure(failure);
 
         match failure {
@@ -251,7 +273,12 @@ impl Shell {
         if let Some(flaw) = flaw
             && (commands::is_change(&tokens) || name == "redo")
         {
-            return Err(Failure::refused(flaw.to_string()));
+            return Err(Failure::skipped(flaw.to_string()));
+        }
+        if let Some(refusal) = &self.refusal_of_changes
+            && commands::is_change(&tokens)
+        {
+            return Err(refusal.clone().into_skipped());
         }
 
         match name {
@@ -366,4 +393,15 @@ impl Shell {
         self.history.insert(self.command_count, line);
         Ok(self.run(repeated))
     }
+}
+
+fn skipped_lines_failure(numbers: &[u64]) -> Failure {
+    let (named, others) = numbers.split_at(numbers.len().min(MAX_NAMED_LINES));
+    let named: Vec<String> = named.iter().map(|number| format!("line {number}")).collect();
+    let others =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Failure::refused(format!(
+        "The script is incomplete: skipped {}{others}; see the errors above",
+        named.join(", ")
+    ))
 }

@@ -36,6 +36,28 @@ const FLAGS_WITH_VALUE: &[&str] = &[
     "--enable-native-access",
 ];
 
+/// The other flags of the launcher, apart from those that are known by their first letters.
+const OTHER_FLAGS: &str = "-server -client -d32 -d64 -ea -da -esa -dsa -enableassertions \
+    -disableassertions -enablesystemassertions -disablesystemassertions -javaagent -agentlib \
+    -agentpath -verbose -verbosegc -verify -noverify -noclassgc -showversion --show-version \
+    --enable-preview --illegal-access --illegal-native-access --sun-misc-unsafe-memory-access \
+    --finalization --disable-@files";
+
+/// Returns whether an argument is a flag of the `java` launcher, which wrappers may pass on.
+pub fn is_flag(argument: &str) -> bool {
+    let name = argument.split([':', '=']).next().unwrap_or_default();
+    let has_suffix = |prefix| name.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty());
+    let is_size = name.split_at_checked(3).is_some_and(|(prefix, size)| {
+        matches!(prefix, "-mx" | "-ms" | "-ss") && size.starts_with(|c: char| c.is_ascii_digit())
+    });
+
+    has_suffix("-D")
+        || has_suffix("-X")
+        || is_size
+        || takes_value(name)
+        || OTHER_FLAGS.split(' ').any(|flag| flag == name)
+}
+
 /// Returns whether the argument after this flag is its value.
 pub fn takes_value(flag: &str) -> bool {
     FLAGS_WITH_VALUE.contains(&flag)
@@ -187,6 +209,19 @@ fn split(text: &str, syntax: Syntax) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn launcher_flags_are_told_from_other_options() {
+        let flags = "-Xmx256m -XX:+UseG1GC -mx1g -Dproc_zkcli -Da=b -ea -da:org... -verbose:gc \
+                     -javaagent:a.jar=x --add-opens=java.base/java.lang=ALL-UNNAMED -cp -client";
+        for flag in flags.split(' ') {
+            assert!(is_flag(flag), "{flag}");
+        }
+        for option in ["-n", "-D", "-D=x", "-X", "-data", "-each", "-ssl", "--add", "--dryrun", ""]
+        {
+            assert!(!is_flag(option), "{option}");
+        }
+    }
     use std::fs;
 
     const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";

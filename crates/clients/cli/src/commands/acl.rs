@@ -22,6 +22,12 @@ pub(super) fn parse(context: &Context<'_>, text: &str) -> Vec<Acl> {
     })
 }
 
+/// Returns the failure of a request with the ACL that [`parse`] has made of `text`.
+pub(super) fn failure(error: CallError, text: &str) -> Failure {
+    let failure = Failure::from(error);
+    if acl::is_partly_valid(text) { failure.into_skipped() } else { failure }
+}
+
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let (acl, stat) = context.session.call(path, |zk| zk.get_acl(path))?;
@@ -48,13 +54,14 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     }
 
     let acl = parse(context, arguments.operand(2));
+    let failed = |error| failure(error, arguments.operand(2));
     let version = arguments.version()?;
     if is_recursive {
-        check_acl(&acl)?;
+        check_acl(&acl).map_err(failed)?;
         return bulk::replace(context, path, &acl, version);
     }
 
-    let stat = context.session.set_acl(path, &acl, version)?;
+    let stat = context.session.set_acl(path, &acl, version).map_err(failed)?;
     if context.console.is_json() {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
     } else if arguments.parsed.has("s") {

@@ -2,7 +2,7 @@
 //! `disconnect` and `endsession`. Also has the table formatting that these commands share.
 
 use super::Context;
-use crate::formats::failure::{CallError, Failure};
+use crate::formats::failure::{CallError, Failure, Origin};
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Connection};
 use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
 use oxkeeper_base::duration;
@@ -68,7 +68,7 @@ fn note_change(context: &Context<'_>, request: &ClientAdminRequest, error: Optio
 
 /// Turns a refusal into a failure.
 pub(super) fn into_result<T>(response: Result<T, ErrorResponse>) -> Result<T, Failure> {
-    response.map_err(|refusal| Failure::refused(format_cell(refusal.error)))
+    response.map_err(|refusal| Failure::new(format_cell(refusal.error), 1, Origin::Server))
 }
 
 /// Formats a value as a table cell, with all control characters escaped, even if the output is a

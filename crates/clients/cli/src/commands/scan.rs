@@ -3,7 +3,7 @@
 
 use super::Context;
 use super::walk::{Leaves, Walk, Znode};
-use crate::formats::failure::{CallError, Failure};
+use crate::formats::failure::{CallError, Failure, Origin};
 use crate::formats::path;
 use crate::terminal::progress::Progress;
 use oxkeeper_proto::ErrorCode;
@@ -34,15 +34,7 @@ impl<'a> Scan<'a> {
         max_depth: usize,
         mut visit: impl FnMut(&[Znode]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let mut roots: Vec<&str> = roots.iter().map(|root| without_trailing_slash(root)).collect();
-        if roots.is_empty() {
-            roots.push("/");
-        }
-        for root in &roots {
-            path::validate(root, false).map_err(CallError::Path)?;
-        }
-
-        for root in roots {
+        for root in valid_roots(roots)? {
             let mut walk = Walk::new(self.context.session, root, max_depth, Leaves::Skip);
             while let Some(batch) = walk.next_batch()? {
                 if batch.first().is_some_and(|znode| znode.error == Some(ErrorCode::NO_NODE)) {
@@ -87,10 +79,24 @@ impl<'a> Scan<'a> {
         }
 
         let plural = if count == 1 { "" } else { "s" };
-        Err(Failure::refused(format!(
-            "The output is incomplete: {count} znode{plural} could not be read."
-        )))
+        let message = format!("The output is incomplete: {count} znode{plural} could not be read.");
+        Err(Failure::new(message, 1, Origin::Server))
     }
+}
+
+/// Returns the paths at which a walk begins.
+///
+/// # Errors
+/// A root is not a valid path.
+pub(super) fn valid_roots(roots: &[String]) -> Result<Vec<&str>, Failure> {
+    let mut roots: Vec<&str> = roots.iter().map(|root| without_trailing_slash(root)).collect();
+    if roots.is_empty() {
+        roots.push("/");
+    }
+    for root in &roots {
+        path::validate(root, false).map_err(CallError::Path)?;
+    }
+    Ok(roots)
 }
 
 /// Unix's `find` and `du` accept `/app/` for `/app`.

@@ -33,12 +33,13 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         let explicit_acl = options.operands.get(3).map(|_| acl.as_slice());
         result = create_parents(context.session, path, explicit_acl).and_then(|()| create());
     }
-    let created = result.inspect_err(|error| {
+    let created = result.map_err(|error| {
         if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
             context.console.error("Unable to create ephemeral node on a local session");
         } else if error.is(ErrorCode::INVALID_ACL) {
             context.console.error(&error.text());
         }
+        super::acl::failure(error, arguments.operand(3))
     })?;
 
     if context.console.is_json() {

@@ -32,6 +32,11 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Acl>, Vec<String>> {
     if errors.is_empty() { Ok(acl) } else { Err(errors) }
 }
 
+/// Returns whether zkCli would send a part of an ACL that [`parse`] refuses.
+pub(crate) fn is_partly_valid(text: &str) -> bool {
+    parse(text).is_err() && text.split(',').any(|entry| split_fields(entry).is_some())
+}
+
 /// Formats an ACL as [`parse`] reads it.
 pub(crate) fn format(acl: &[Acl]) -> String {
     let entry =

@@ -29,6 +29,7 @@ pub(crate) enum Failure {
         exit_code: u8,
         /// Code and path of a failed request.
         error: Option<(ErrorCode, Option<String>)>,
+        origin: Origin,
     },
     /// An exception that Java's client does not catch, with its name and message. The process exits
     /// with 1, except on a terminal.
@@ -37,6 +38,17 @@ pub(crate) enum Failure {
     Interrupted(String),
     /// The command has printed zkCli's message already, and exits with 1. A shell continues.
     Reported,
+}
+
+/// Who has refused a command, which decides whether a script can still succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The client, as zkCli does.
+    Client,
+    /// The client, unlike zkCli. A script that has skipped such a line exits with 1.
+    Oxkeeper,
+    /// The server, or the state of its znodes. Idempotent scripts continue after such errors.
+    Server,
 }
 
 impl From<ParseError> for Failure {
@@ -48,12 +60,30 @@ impl From<ParseError> for Failure {
 impl Failure {
     /// Creates a failure with exit code 1.
     pub(crate) fn refused(message: impl Into<String>) -> Self {
-        Self::Refused { message: message.into(), exit_code: 1, error: None }
+        Self::new(message.into(), 1, Origin::Client)
+    }
+
+    /// Creates a failure with exit code 1 for a line that zkCli would not refuse.
+    pub(crate) fn skipped(message: impl Into<String>) -> Self {
+        Self::new(message.into(), 1, Origin::Oxkeeper)
+    }
+
+    /// Creates a failure that has no request's error code.
+    pub(crate) fn new(message: String, exit_code: u8, origin: Origin) -> Self {
+        Self::Refused { message, exit_code, error: None, origin }
+    }
+
+    /// Marks a refusal by the client as one that zkCli does not make.
+    pub(crate) fn into_skipped(mut self) -> Self {
+        if let Self::Refused { origin: origin @ Origin::Client, .. } = &mut self {
+            *origin = Origin::Oxkeeper;
+        }
+        self
     }
 
     /// Creates the failure for an invalid client configuration, with zkCli's exit code.
     pub(crate) fn invalid_invocation(message: String) -> Self {
-        Self::Refused { message, exit_code: EXIT_INVALID_INVOCATION, error: None }
+        Self::new(message, EXIT_INVALID_INVOCATION, Origin::Client)
     }
 
     /// Creates the failure for an invalid option of a command that zkCli does not have.
@@ -63,7 +93,7 @@ impl Failure {
 
     /// Creates the failure for an unknown command, with exit code 127 as in shells.
     pub(crate) fn unknown_command(message: String) -> Self {
-        Self::Refused { message, exit_code: 127, error: None }
+        Self::new(message, 127, Origin::Client)
     }
 
     /// Creates the failure for an uncaught exception of the package `java.lang`.
@@ -191,7 +221,10 @@ impl From<CallError> for Failure {
                     (Some(ZkCliMessage::Alone(text)), _) => text.to_owned(),
                     (None, _) => text,
                 };
-                Self::Refused { message, exit_code: 1, error: Some((code, path)) }
+                // The client refuses an empty ACL itself, and then names no path.
+                let is_unsent = code == ErrorCode::INVALID_ACL && path.is_none();
+                let origin = if is_unsent { Origin::Client } else { Origin::Server };
+                Self::Refused { message, exit_code: 1, error: Some((code, path)), origin }
             }
         }
     }

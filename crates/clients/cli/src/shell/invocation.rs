@@ -1,5 +1,5 @@
-//! Parses the options before the command, which say how to connect. As in zkCli, unknown options
-//! are ignored, and the first token without a hyphen is the command.
+//! Parses the options before the command, which say how to connect. As in zkCli, the first token
+//! without a hyphen is the command, and reads ignore unknown options. Changes refuse them.
 
 use crate::commands::{self, CommonOptions};
 use crate::formats::credentials::{self, Credentials, CredentialsError};
@@ -7,7 +7,7 @@ use crate::formats::failure::Failure;
 use crate::formats::text;
 use crate::session::Target;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_java_text::os_error_text;
+use oxkeeper_java_text::{jvm, os_error_text};
 
 /// Help text for these options.
 pub(crate) const OPTIONS: &str = "Options, before the command:
@@ -47,7 +47,7 @@ pub(crate) struct Invocation {
     pub command: Vec<String>,
     /// The error message if an option lacks its value. Parsing stops at that option.
     pub usage_error: Option<String>,
-    /// The other options before the command.
+    /// The other options before the command, and one that lacks its value.
     unknown_options: Vec<String>,
 }
 
@@ -81,6 +81,7 @@ impl Invocation {
                     let Some(value) = attached.or_else(|| tokens.next()) else {
                         invocation.usage_error =
                             Some(format!("Error: no argument found for option {token}"));
+                        invocation.unknown_options.push(token);
                         break;
                     };
                     match token.as_str() {
@@ -97,7 +98,10 @@ impl Invocation {
                 "-waitforconnection" => invocation.waits_for_connection = true,
                 "--json" => invocation.is_json = true,
                 "--help" => invocation.wants_help = true,
-                _ if token.starts_with("-D") => invocation.properties.define(&token[2..]),
+                "--" => {}
+                _ if token.starts_with("-D") && jvm::is_flag(&token) && !is_dry_run(&token) => {
+                    invocation.properties.define(&token[2..])
+                }
                 _ if token.starts_with('-') => invocation.unknown_options.push(token),
                 _ => {
                     invocation.command.push(token);
@@ -135,6 +139,23 @@ impl Invocation {
             }
         }
         Ok(())
+    }
+
+    /// Returns the refusal for commands that change something, if an option has no effect. The user
+    /// may have meant it as a safeguard, as `-n` is in rsync.
+    pub(crate) fn refusal_of_changes(&self) -> Option<Failure> {
+        let is_lost = |option: &&String| {
+            // The JVM has flags with these names, but here they are slips.
+            !jvm::is_flag(option)
+                || matches!(option.as_str(), "-server" | "-p")
+                || is_dry_run(option)
+        };
+        // The value may be a password.
+        let option = self.unknown_options.iter().find(is_lost)?.split('=').next()?;
+        Some(Failure::invalid_invocation(format!(
+            "{option} is unknown or incomplete, so commands that change something are not run. \
+             Remove it; a command's own options must follow the command"
+        )))
     }
 
     /// Returns how to connect.
@@ -185,6 +206,13 @@ impl Invocation {
         }
         Ok(properties)
     }
+}
+
+/// Returns whether a token that looks like a property asks for a dry run: `-Dry-run`, or Maven's
+/// `-DdryRun=true`.
+fn is_dry_run(token: &str) -> bool {
+    let name = token.split('=').next().unwrap_or_default();
+    matches!(&*name.to_ascii_lowercase().replace(['-', '_', '.'], ""), "dryrun" | "ddryrun")
 }
 
 /// Turns `--server` and `--server=value` into zkCli's `-server`, and likewise for the other long

@@ -14,7 +14,7 @@ use crate::commands::sequences::{self, LaggingCounter, SequenceCounters};
 use crate::commands::window::RequestWindow;
 use crate::commands::{Arguments, Context, export_file};
 use crate::formats::export::{Kind, Node, Quotas, Trailer};
-use crate::formats::failure::{CallError, Failure, LARGE_REQUEST_BYTES};
+use crate::formats::failure::{CallError, Failure, LARGE_REQUEST_BYTES, Origin};
 use crate::formats::path;
 use crate::formats::text;
 use crate::session::{ANY_VERSION, CallResult, NO_TTL};
@@ -275,7 +275,7 @@ fn lagging_counters_failure(lagging: &[LaggingCounter]) -> Failure {
     if lagging.iter().any(|lagging| lagging.error.is_none()) {
         message += "\n`import -f -s` restores them, which may take a long time";
     }
-    Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
+    Failure::new(message, EXIT_COUNTERS_BEHIND, Origin::Server)
 }
 
 /// The requests that import a znode.
