@@ -10,6 +10,7 @@ mod interrupt;
 mod search;
 mod subtrees;
 mod terminal;
+mod watch;
 
 use std::collections::BTreeSet;
 use std::fs;
