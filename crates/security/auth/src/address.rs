@@ -19,7 +19,7 @@ pub(crate) fn format_like_java(address: IpAddr) -> String {
 
 /// Returns whether an ACL may contain this expression: an address, or an address, a slash and a
 /// number of bits.
-pub(crate) fn is_valid(expression: &str) -> bool {
+pub fn is_valid(expression: &str) -> bool {
     Prefix::parse(expression).is_some()
 }
 

@@ -13,6 +13,7 @@ mod permissions;
 mod schemes;
 mod session;
 
+pub use address::is_valid as is_valid_ip_id;
 pub use digest::{DigestAlgorithm, UnknownAlgorithm, mask_digest};
 pub use identity::{
     Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity,

@@ -2,6 +2,7 @@
 //! afterwards.
 
 mod acl_pattern;
+mod activity;
 mod expression;
 mod glob;
 
@@ -9,11 +10,13 @@ pub(super) use expression::OPTIONS;
 
 use super::admin_rpc::format_cell;
 use super::pruning::{Pruning, is_system_znode};
-use super::scan::{Scan, without_trailing_slash};
-use super::walk::Znode;
+use super::scan::{Scan, valid_roots, without_trailing_slash};
+use super::walk::{Leaves, Walk, Znode};
 use super::{Arguments, Context};
 use crate::formats::failure::Failure;
 use crate::terminal::interrupt;
+use crate::terminal::progress::Progress;
+use activity::{Activity, MAY_BE_IN_USE};
 use expression::Expression;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::ErrorCode;
@@ -24,6 +27,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(super) fn find(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let expression = Expression::parse(&arguments.tokens[1..], now.as_millis() as i64)?;
+    confirm_custom_schemes(context, &expression)?;
     if expression.deletes {
         return delete_matches(context, &expression);
     }
@@ -32,6 +36,33 @@ pub(super) fn find(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
     let search = Search { context, scan: &scan, expression: &expression };
     scan.walk(&expression.roots, expression.max_depth, |batch| search.print_matches(batch))?;
     scan.finish()
+}
+
+/// Fails unless each `-acl` pattern that needs a custom scheme finds it in some ACL. Only that tells
+/// it from a typing error, which would match nothing, or everything after `-not`.
+fn confirm_custom_schemes(context: &Context<'_>, expression: &Expression) -> Result<(), Failure> {
+    let mut unseen: Vec<_> =
+        expression.acl_patterns().filter(|pattern| !pattern.fits_built_in_scheme()).collect();
+    if unseen.is_empty() {
+        return Ok(());
+    }
+
+    let progress = Progress::znodes("Looking for the scheme", None);
+    for root in valid_roots(&expression.roots)? {
+        let mut walk = Walk::new(context.session, root, expression.max_depth, Leaves::Skip);
+        while !unseen.is_empty()
+            && let Some(batch) = walk.next_batch()?
+        {
+            progress.add(batch.len() as u64);
+            context.read_acls(&batch, |_, reply| {
+                if let Ok((acl, _)) = reply {
+                    unseen.retain(|pattern| !pattern.finds_custom_scheme(&acl));
+                }
+                Ok(())
+            })?;
+        }
+    }
+    unseen.first().map_or(Ok(()), |pattern| Err(pattern.unknown_scheme_failure()))
 }
 
 fn delete_matches(context: &Context<'_>, expression: &Expression) -> Result<(), Failure> {
@@ -44,13 +75,24 @@ fn delete_matches(context: &Context<'_>, expression: &Expression) -> Result<(), 
     context.session.summarize_changes("Nothing was changed".to_owned());
     let search = Search { context, scan: &scan, expression };
     let mut pruning = Pruning::new(context, expression.selects_ephemerals());
+    let mut activity = expression.latest_old_ms().map(Activity::new);
     scan.walk(&expression.roots, expression.max_depth, |batch| {
         for (znode, is_match) in search.evaluate(batch)? {
-            if is_match { pruning.select(znode) } else { pruning.keep(znode) }
+            if is_match {
+                pruning.select(znode)
+            } else {
+                pruning.keep(&znode.path)
+            }
+            if let Some(activity) = &mut activity {
+                activity.note(znode, is_match);
+            }
         }
         Ok(())
     })?;
     let scanned = scan.finish();
+    for path in activity.iter().flat_map(Activity::possibly_in_use) {
+        pruning.spare(path, MAY_BE_IN_USE);
+    }
 
     let print = |path: &str| context.print_result(|| format_cell(path), || json!({"path": path}));
     let (tally, result) = pruning.run(expression.is_dry_run, print);
@@ -97,7 +139,7 @@ impl Search<'_> {
         let expression = self.expression;
         let mut outcomes: Vec<_> = batch.iter().map(|it| (it, self.passes_metadata(it))).collect();
 
-        if expression.tests_acl() {
+        if expression.acl_patterns().next().is_some() {
             let mut changes = Changes::new();
             self.context.read_acls(candidates(&outcomes), |znode, reply| {
                 let outcome = reply.map(|(acl, _)| self.passes_acl(znode, &acl));

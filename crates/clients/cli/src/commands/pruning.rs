@@ -57,7 +57,7 @@ impl<'a> Pruning<'a> {
             _ => Err("it cannot be read"),
         };
         if version.is_err() {
-            self.keep(znode);
+            self.keep(&znode.path);
         }
         // Overlapping subtrees select a znode twice.
         let earlier = self.selected.entry(znode.path.clone()).or_insert(version);
@@ -65,12 +65,25 @@ impl<'a> Pruning<'a> {
     }
 
     /// Notes a znode that stays, and therefore keeps its ancestors.
-    pub(super) fn keep(&mut self, znode: &Znode) {
-        let mut ancestor = path::parent(&znode.path);
+    pub(super) fn keep(&mut self, path: &str) {
+        let mut ancestor = path::parent(path);
         while let Some(version @ Ok(_)) = self.selected.get_mut(ancestor) {
             *version = Err(HAS_OTHER_CHILDREN);
             ancestor = path::parent(ancestor);
         }
+    }
+
+    /// Withdraws the selection of a znode after the walk.
+    pub(super) fn spare(&mut self, path: &str, reason: &'static str) {
+        if let Some(version @ Ok(_)) = self.selected.get_mut(path) {
+            *version = Err(reason);
+            self.keep(path);
+        }
+    }
+
+    /// Returns the number of znodes that [`Self::run`] tries to delete.
+    pub(super) fn deletable_count(&self) -> u64 {
+        self.selected.values().filter(|version| version.is_ok()).count() as u64
     }
 
     /// Returns the selected paths, parents first.

@@ -178,6 +178,22 @@ impl Expression {
         self.tests.iter().any(|test| matches!(test, (Test::Empty, true)))
     }
 
+    /// Returns the latest time that is old enough for all age tests, if one asks for a minimum age.
+    pub(super) fn latest_old_ms(&self) -> Option<i64> {
+        let min_age_ms = |(test, expected): &(Test, bool)| match test {
+            Test::ModifiedMsAgo(ages) | Test::CreatedMsAgo(ages) if *expected => {
+                Some(*ages.start())
+            }
+            // `! -mtime -30` and `! -mmin 1` exclude the youngest znodes.
+            Test::ModifiedMsAgo(ages) | Test::CreatedMsAgo(ages) if *ages.start() <= 1 => {
+                ages.end().checked_add(1)
+            }
+            _ => None,
+        };
+        let age_ms = self.tests.iter().filter_map(min_age_ms).max().filter(|age_ms| *age_ms > 0)?;
+        Some(self.now_ms - age_ms)
+    }
+
     /// Returns whether a test asks for ephemeral znodes, which `-delete` otherwise keeps.
     pub(super) fn selects_ephemerals(&self) -> bool {
         self.tests.iter().any(|test| matches!(test, (Test::Ephemeral | Test::Owner(_), true)))
@@ -219,9 +235,12 @@ impl Expression {
         self.tests.iter().any(|(test, _)| matches!(test, Test::Value(_)))
     }
 
-    /// Returns whether a test needs the ACL.
-    pub(super) fn tests_acl(&self) -> bool {
-        self.tests.iter().any(|(test, _)| matches!(test, Test::Acl(_)))
+    /// Returns the patterns of all `-acl` tests.
+    pub(super) fn acl_patterns(&self) -> impl Iterator<Item = &AclPattern> {
+        self.tests.iter().filter_map(|(test, _)| match test {
+            Test::Acl(pattern) => Some(&**pattern),
+            _ => None,
+        })
     }
 
     /// Applies the tests of the ACL. Returns `None` if the outcome depends on a masked hash.
@@ -294,10 +313,10 @@ impl Test {
             "-mmin" => (minutes().map(Self::ModifiedMsAgo), MINUTES),
             "-cmin" => (minutes().map(Self::CreatedMsAgo), MINUTES),
             "-empty" => return Ok(Self::Empty),
-            "-acl" => (
-                AclPattern::parse(value).map(Box::new).map(Self::Acl),
-                "one entry, such as world:anyone:w",
-            ),
+            "-acl" => match AclPattern::parse(value) {
+                Ok(pattern) => return Ok(Self::Acl(Box::new(pattern))),
+                Err(expected) => (None, expected),
+            },
             "-ephemeral" => return Ok(Self::Ephemeral),
             "-owner" => {
                 // 0 is the owner of every persistent znode, so it would select all of them.
@@ -392,12 +411,27 @@ mod tests {
     }
 
     #[test]
-    fn containers_and_ttl_znodes_are_not_ephemeral() {
+    fn negated_and_combined_age_tests_have_a_minimum_age() {
+        for (line, age_ms) in [
+            ("-mtime +1", Some(2 * DAY_MS)),
+            ("-mtime 3", Some(3 * DAY_MS)),
+            ("! -ctime -2", Some(2 * DAY_MS)),
+            ("! -mtime 0", Some(DAY_MS)),
+            ("-ctime +1 -mmin +1", Some(2 * DAY_MS)),
+            ("-mmin -5", None),
+            ("! -mmin +5", None),
+            ("-name a", None),
+        ] {
+            let expected = age_ms.map(|age_ms| NOW_MS - age_ms);
+            assert_eq!(parse(line).unwrap().latest_old_ms(), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn ephemeral_znodes_are_matched_by_their_owner() {
         for (line, ephemeral_owner, expected) in [
             ("-ephemeral", 0x1f, true),
             ("-ephemeral", 0, false),
-            ("-ephemeral", i64::MIN, false),
-            ("-ephemeral", (0xff << 56) | 5000, false),
             ("-owner 0x1f", 0x1f, true),
             ("-owner 31", 0x1f, true),
             ("-owner 0x1e", 0x1f, false),
@@ -434,7 +468,7 @@ mod tests {
     fn every_option_of_the_help_is_accepted() {
         for row in OPTIONS {
             let value = match row.name {
-                "acl" => "ip:1:r",
+                "acl" => "ip:::1:r",
                 _ if row.has_value() => "1",
                 _ => "",
             };

@@ -46,7 +46,7 @@ pub(super) fn find<'a>(
             }
 
             if znode.depth == 0 || znode.is_ephemeral() || is_expected(&znode.path) {
-                surplus.keep(znode);
+                surplus.keep(&znode.path);
             } else {
                 surplus.select(znode);
             }
