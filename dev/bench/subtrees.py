@@ -145,11 +145,11 @@ def time_shape(shape: Shape, count: int, direct: list[str], cli: list[str], java
         "setAcl -R /t world:anyone:cdrwa",
         "deleteall /t",
         "find /t -size +0 -delete",
-        "import -f --delete root /t",
+        f"import -f --delete --max-delete {count} root /t",
     ]:
         if "-delete" in line:
             measure([*direct, "import", "tree", "/t"])
-        record(f"`{line}`", measure([*cli, *line.split()])[0])
+        record(f"`{line}`".replace(f" --max-delete {count}", ""), measure([*cli, *line.split()])[0])
     measure([*direct, "deleteall", "/t"])
     return seconds
 

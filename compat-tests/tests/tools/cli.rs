@@ -949,7 +949,7 @@ fn export_and_import_masked_acl(_case: &str, subject: Subject) {
     assert_eq!(run(&server, &["export", "-m", "/a", &file]).code, Some(0));
     refuses(&["import", &file, "/copy"]);
     assert_eq!(run(&server, &["stat", "/copy"]).code, Some(1));
-    assert_eq!(run(&server, &["import", "-n", &file, "/open"]).code, Some(0));
+    assert_eq!(run(&server, &["import", "--open-acls", &file, "/open"]).code, Some(0));
     assert_eq!(run(&server, &["import", "-m", &file, "/locked"]).code, Some(0));
     let whole = format!("{add_auth}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
     let captured = shell(&server, &whole);

@@ -30,6 +30,7 @@ mod size_limits;
 mod smoke;
 mod status;
 mod stopped_log_reader;
+mod subtree_guards;
 mod time_zones;
 mod timestamps;
 mod wrong_tree;

@@ -58,10 +58,71 @@ fn malformed_changes_are_refused_and_change_nothing() {
 }
 
 #[test]
+fn script_fails_and_names_a_line_that_zkcli_would_not_refuse() {
+    let fixture = fixture();
+    for line in [
+        "set /a v2 # new limit",
+        "deleteall /a > /dev/null",
+        "delete -v 0 -v 1 /b",
+        "removewatches /a -c -d",
+        "setAcl /a world:anyone:r,ip",
+        "create /c data world:anyone:rx",
+        "setAcl --add auth::r /a",
+        "set /a --file missing",
+        "export /a >a.json",
+        "import -n a.json /a",
+        "find /a -acl world:anybody:r",
+    ] {
+        let output = script(&fixture, format!("ls /\n\n{line}\nls /\nquit\n").as_bytes(), 1);
+        assert!(output.contains("skipped line 3;"), "{line}: {output}");
+    }
+    assert!(!fixture.directory.path().join(">a.json").exists());
+
+    for line in [
+        "create /a",
+        "delete /missing",
+        "find /missing -empty -delete",
+        "rmr /missing",
+        "deleteall -n /a",
+        "setAcl /a nonsense",
+        "# a comment",
+        "create /colour #fff",
+    ] {
+        script(&fixture, format!("{line}\nls /\n").as_bytes(), 0);
+    }
+    assert_eq!(fixture.cli("get --value /colour", 0), "#fff");
+}
+
+#[test]
+fn no_change_runs_with_an_ignored_option() {
+    let fixture = fixture();
+    let server = fixture.server.address;
+    for option in ["-n", "-h", "-i", "--dryrun", "-Dry-run", "-DdryRun=true", "-D"] {
+        for change in ["deleteall /a", "set /a new", "find /a -name child -delete"] {
+            fixture.expect(&[(&format!("{option} {change}"), 2, "unknown or incomplete")]);
+        }
+    }
+    fixture.run(&format!("-n org.apache.zookeeper.ZooKeeperMain -server {server} rmr /a"), 2);
+    fixture.run("-n org.apache.zookeeper.server.PurgeTxnLog data -n 3", 2);
+
+    fixture.write("stdin", b"deleteall /a\nredo 0\nls /a\n");
+    for option in ["-n", "-timeout"] {
+        fixture.expect(&[(option, 1, "skipped line 1, line 2;")]);
+    }
+    fixture.expect(&[
+        ("-n ls /a", 0, "[child]"),
+        ("-n get --value /a", 0, "old"),
+        ("-Xmx256m -ea -Dproc_zkcli -r -waitforconnection -- deleteall /a", 0, ""),
+    ]);
+}
+
+#[test]
 fn script_continues_after_a_refusal_and_reads_stay_lenient() {
     let lines =
         b"set /a two words\nset /a 'open\nset /a \xff\nset /a it's\nget \"/a\ngetAcl /a /b\n";
-    assert!(script(&fixture(), lines, 0).contains("it's\n'world,'anyone"));
+    let output = script(&fixture(), lines, 1);
+    assert!(output.contains("it's\n'world,'anyone"), "{output}");
+    assert!(output.contains("skipped line 1, line 2, line 3;"), "{output}");
 }
 
 #[test]

@@ -173,7 +173,6 @@ fn import_writes_differences_and_deletes_only_with_a_complete_export() {
     fixture.expect(&[
         ("import --delete whole /t", 1, "/t/closed cannot be listed"),
         ("import --dry-run whole /t", 1, "Not compared: the children of /t/closed"),
-        ("import --delete whole /", 1, "whole is an export of /t, but --delete would replace"),
     ]);
 }
 

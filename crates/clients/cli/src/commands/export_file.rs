@@ -175,19 +175,6 @@ mod tests {
     use std::io;
 
     #[test]
-    fn znode_kind_is_derived_from_the_ephemeral_owner() {
-        for (owner, kind) in [
-            (0, Kind::Persistent),
-            (i64::MIN, Kind::Container),
-            (0xff00_0000_0000_03e8_u64 as i64, Kind::Ttl(1000)),
-            (0xffa2 << 48, Kind::Ephemeral(0xffa2 << 48)),
-            (0x0100_0000_0000_0001, Kind::Ephemeral(0x0100_0000_0000_0001)),
-        ] {
-            assert_eq!(Kind::of(owner), kind);
-        }
-    }
-
-    #[test]
     fn export_lines_are_validated() {
         let parse = |line: &str| Node::parse(&serde_json::from_str(line).expect("JSON"));
         let acl = r#""acl":[{"scheme":"world","id":"anyone","perms":"cr"}]"#;

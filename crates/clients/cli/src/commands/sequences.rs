@@ -5,7 +5,6 @@
 //! thousand in one transaction.
 
 use super::Context;
-use crate::formats::export::Kind;
 use crate::formats::failure::{CallError, Failure};
 use crate::session::{ANY_VERSION, NO_TTL, Session};
 use crate::terminal::interrupt;
@@ -200,10 +199,7 @@ impl SequenceCounters {
                 .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
 
             let count = children_created(&stat);
-            // The server will delete an empty container, and its counter with it.
-            let is_empty_container =
-                Kind::of(stat.ephemeral_owner) == Kind::Container && stat.num_children == 0;
-            if u64::from(target) > count && !is_empty_container {
+            if u64::from(target) > count {
                 deficits.push(Deficit { missing: u64::from(target) - count, path, target });
             }
         }

@@ -6,6 +6,7 @@
 
 mod clickhouse;
 mod exporter;
+mod guard;
 mod import;
 mod plan;
 mod quotas;
@@ -18,7 +19,7 @@ pub(super) use import::import;
 
 use super::walk::{Leaves, Walk, Znode};
 use super::{Arguments, Context};
-use crate::formats::export::{Kind, Node};
+use crate::formats::export::Node;
 use crate::formats::failure::{CallError, Failure};
 use crate::formats::text;
 use crate::terminal::interrupt;
@@ -106,11 +107,9 @@ fn branch_line(znode: &Znode, is_last: &[bool], stat: Option<&Stat>) -> String {
 }
 
 fn owner_text(stat: &Stat) -> String {
-    match Kind::of(stat.ephemeral_owner) {
-        Kind::Persistent => String::new(),
-        Kind::Container => ", container".to_owned(),
-        Kind::Ttl(ttl_ms) => format!(", ttl {ttl_ms} ms"),
-        Kind::Ephemeral(session) => format!(", ephemeral, owner {session:#x}"),
+    match stat.ephemeral_owner {
+        0 => String::new(),
+        session => format!(", ephemeral, owner {session:#x}"),
     }
 }
 

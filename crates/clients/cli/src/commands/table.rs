@@ -483,7 +483,8 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         explains_options: true,
         ..change(
             "export",
-            "Write a subtree as JSON to a file, or to standard output without one or with -",
+            "Write a subtree as JSON to a file, or to standard output without one or with -. TTL \
+             znodes and containers become persistent; oxkeeper history --export keeps their types",
             "[-e] [-m] path [file]",
             "export /app app.json",
             &[flag("e", "Include ephemeral znodes (import skips them)"), MASKED],
@@ -495,8 +496,14 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         explains_options: true,
         switches: &[
             flag("delete", "Also delete the znodes that the file lacks, except ephemeral ones"),
+            value("max-delete", "Refuse to delete more znodes; the default is half of the subtree"),
             DRY_RUN,
+            flag(
+                "allow-nested",
+                "Replace or delete even if one of the two paths is below the other",
+            ),
             flag("keep-acls", "Neither compare nor replace the ACLs of znodes that exist"),
+            flag("open-acls", "Use the open ACL (world:anyone) instead of the exported ACLs"),
             flag("skip-existing", "Create only the missing znodes, and keep those that exist"),
             flag(
                 "skip-keeper",
@@ -506,13 +513,13 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         ..change(
             "import",
             "Import an exported subtree",
-            "[-f] [-m] [-n] [-s] [--delete] [--dry-run] [--keep-acls] [--skip-existing] \
-             [--skip-keeper] file path",
+            "[-f] [-m] [-s] [--delete] [--max-delete count] [--dry-run] [--allow-nested] \
+             [--keep-acls] [--open-acls] [--skip-existing] [--skip-keeper] file path",
             "import --dry-run app.json /app",
             &[
                 flag("f", "Replace the data and ACLs of existing znodes where they differ"),
                 MASKED,
-                flag("n", "Use the open ACL (world:anyone) instead of the exported ACLs"),
+                flag("n", "Refused as ambiguous; use --dry-run or --open-acls"),
                 flag(
                     "s",
                     "Restore all sequence counters, even if that takes over a million increments",
@@ -545,8 +552,8 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
             "[-d] [-n count] [-o] path",
             "watch -d /app",
             &[
-                flag("d", "Print the data after each change"),
-                value("n", "Exit after this many changes"),
+                flag("d", "Print the data after each change, and mark data of a later change"),
+                value("n", "Exit after this many changes, or with 1 if a reconnect may hide one"),
                 flag("o", "Watch only this znode, not its subtree"),
             ],
             Arity::Exactly(2),

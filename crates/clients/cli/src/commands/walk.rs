@@ -8,7 +8,6 @@
 //! Znodes that are read before their turn wait in memory, without their paths. Only if those
 //! exceed [`MAX_AHEAD_BYTES`], as many very long branches can, do the rounds get smaller.
 
-use crate::formats::export::Kind;
 use crate::formats::failure::{CallError, Failure};
 use crate::formats::path;
 use crate::formats::text;
@@ -62,8 +61,7 @@ impl Znode {
     }
 
     pub(crate) fn is_ephemeral(&self) -> bool {
-        let kind = self.stat.as_ref().map(|stat| Kind::of(stat.ephemeral_owner));
-        matches!(kind, Some(Kind::Ephemeral(_)))
+        self.stat.as_ref().is_some_and(|stat| stat.ephemeral_owner != 0)
     }
 
     /// Returns the bytes of data, or 0 without a Stat.

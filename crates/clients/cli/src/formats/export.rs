@@ -8,9 +8,9 @@ use crate::formats::{path, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
-use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_FLAG, TTL_MASK};
 use oxkeeper_proto::path::SYSTEM;
 use oxkeeper_proto::perms;
+use oxkeeper_proto::records::Stat;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 pub(crate) const FORMAT: &str = "oxkeeper-export";
 pub(crate) const FORMAT_VERSION: u64 = 1;
 
-/// The kind of a znode, which its `ephemeralOwner` encodes.
+/// The kind of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The znode stays until a client deletes it.
@@ -32,13 +32,11 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn of(owner: i64) -> Self {
-        match owner {
+    /// Returns the kind as a client sees it. Servers show containers and TTL znodes as persistent.
+    pub(crate) fn of(stat: &Stat) -> Self {
+        match stat.ephemeral_owner {
             0 => Self::Persistent,
-            CONTAINER_OWNER => Self::Container,
-            // The session ids of ZooKeeper 3.4.5 also begin with 0xff, but not with the whole flag.
-            _ if owner & !TTL_MASK == TTL_FLAG => Self::Ttl(owner & TTL_MASK),
-            _ => Self::Ephemeral(owner),
+            session => Self::Ephemeral(session),
         }
     }
 }

@@ -24,6 +24,12 @@ pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     path::validate(root, false).map_err(CallError::Path)?;
 
     let file = arguments.parsed.operands.get(2).filter(|file| *file != "-");
+    if let Some(file) = file.filter(|file| file.starts_with(['>', '|', '#'])) {
+        return Err(Failure::refused(format!(
+            "Nothing was exported: this shell has no redirections, pipes or comments. Name only \
+             the file, or write ./{file} for a file of that name"
+        )));
+    }
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
         Some(file) => {
@@ -141,7 +147,7 @@ impl Exporter<'_> {
         let malformed = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
         let (data, stat) = reply::data(&data).map_err(malformed)?;
         let (entries, _) = acl::decode(&acl).map_err(&error_at)?;
-        let kind = Kind::of(stat.ephemeral_owner);
+        let kind = Kind::of(&stat);
         if matches!(kind, Kind::Ephemeral(_)) && !self.with_ephemerals {
             return Ok(());
         }

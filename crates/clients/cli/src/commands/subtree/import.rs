@@ -1,9 +1,10 @@
 //! `import`, in three passes over an export. The first validates the file, and the second compares
-//! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
-//! request, also after a failure. `--delete` selects its znodes before the first write, and
-//! deletes them after the last, so that a failed import deletes nothing.
+//! it with the server ([`Plan`]). If the [`Guard`] permits the plan, the third writes, and its
+//! [`Report`] accounts for every request, also after a failure. `--delete` selects its znodes
+//! before the first write, and deletes them after the last, so that a failed import deletes nothing.
 
 use super::clickhouse::KeeperFilter;
+use super::guard::Guard;
 use super::plan::{AclMatch, Comparison, OnExisting, Plan, State};
 use super::report::{MAX_LISTED_ZNODES, Report};
 use super::surplus::Surplus;
@@ -34,15 +35,24 @@ const EXIT_COUNTERS_BEHIND: u8 = 3;
 type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
 
 pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+    // Up to 0.9.0, `-n` opened the ACLs. As a dry run it would make old scripts do nothing.
+    if arguments.parsed.has("n") {
+        return Err(Failure::refused(
+            "Nothing was imported: -n is ambiguous. Use --dry-run for a preview, or --open-acls \
+             to replace the exported ACLs with world:anyone",
+        ));
+    }
+
     let root = arguments.operand(2);
     path::validate(root, false).map_err(CallError::Path)?;
-    let on_existing = match (arguments.parsed.has("f"), arguments.has_switch("skip-existing")) {
+    let mut on_existing = match (arguments.parsed.has("f"), arguments.has_switch("skip-existing")) {
         (true, true) => return Err(Failure::refused("Use -f or --skip-existing, not both")),
         (true, false) => OnExisting::Replace,
         (false, true) => OnExisting::Keep,
         (false, false) => OnExisting::KeepIfSame,
     };
     let max_children = if arguments.parsed.has("s") { u64::MAX } else { sequences::MAX_CHILDREN };
+    let guard = Guard::new(&arguments, context.target.server_path(root))?;
     let source = Source::validate(context, &arguments)?;
 
     let is_dry_run = arguments.has_switch("dry-run");
@@ -61,19 +71,37 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let surplus = if is_dry_run || source.deletes {
         surplus::find(context, root, source.deletes, is_expected)?
     } else {
-        Surplus { znodes: Pruning::new(context, false), is_complete: true }
+        Surplus { znodes: Pruning::new(context, false), is_complete: true, total: 0 }
     };
 
     source.filter.report();
     plan.warn();
     quotas::warn(context, root, &source.quotas)?;
+    let objection = guard.objection(source.root.as_deref(), plan.replaced, &surplus);
     if is_dry_run {
-        print_dry_run(context, plan, &surplus.znodes, source.deletes, max_children)?;
+        let printed = print_dry_run(context, plan, &surplus.znodes, source.deletes, max_children);
+        if let Some(objection) = objection {
+            if let Err(failure) = &printed {
+                context.console.failure(failure);
+            }
+            let message = format!("The import would be refused: {objection}");
+            return Err(Failure::new(message, 1, Origin::Server));
+        }
+        printed?;
         // With `--skip-existing`, success does not claim that the existing znodes were compared.
         let is_sufficient = surplus.is_complete || on_existing == OnExisting::Keep;
         return if is_sufficient { Ok(()) } else { Err(Failure::Reported) };
     }
+    if let Some(objection) = objection {
+        return Err(Failure::refused(format!("Nothing was imported: {objection}")));
+    }
     let (states, sequences) = plan.approve()?;
+
+    // The guard also covers a znode that another client creates after the check.
+    let is_protected = source.root.as_ref().is_some_and(|root| guard.protects_existing(root));
+    if is_protected && on_existing == OnExisting::Replace {
+        on_existing = OnExisting::KeepIfSame;
+    }
 
     let total = states.len() as u64;
     let report = Report::new(root, total, source.count - total);
@@ -151,7 +179,9 @@ struct Source<'a> {
     /// The znodes of standard input or a pipe. A file is read again instead.
     buffered: Option<Vec<Node>>,
     filter: KeeperFilter<'a>,
-    /// Whether `-n` replaces each exported ACL with the open ACL.
+    /// The exported path on its server, if the header has one.
+    root: Option<String>,
+    /// Whether `--open-acls` replaces each exported ACL with the open ACL.
     opens_acls: bool,
     /// The number of znodes that [`Self::read`] passes on.
     count: u64,
@@ -163,7 +193,7 @@ struct Source<'a> {
 impl<'a> Source<'a> {
     fn validate(context: &'a Context<'a>, arguments: &'a Arguments) -> Result<Self, Failure> {
         let name = arguments.operand(1);
-        let opens_acls = arguments.parsed.has("n");
+        let opens_acls = arguments.has_switch("open-acls");
         let skips_keeper = arguments.has_switch("skip-keeper");
         let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper);
         let deletes = arguments.has_switch("delete");
@@ -173,10 +203,11 @@ impl<'a> Source<'a> {
         let mut count = 0;
         // Show progress only for a regular file: other input may be typed on the same terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
-        let target = context.target.server_path(arguments.operand(2));
-        let is_whole_tree = target == "/";
-        let Trailer { quotas, .. } = read_nodes(name, deletes.then_some(&target), &mut |node| {
+        let is_whole_tree = context.target.server_path(arguments.operand(2)) == "/";
+        let mut has_root = false;
+        let (root, Trailer { is_complete, quotas }) = read_nodes(name, &mut |node| {
             progress.add(1);
+            has_root |= node.path.is_empty();
             filter.note(&node, &progress);
             if filter.includes(&node) {
                 if is_whole_tree && path::is_within(&node.path, SYSTEM) {
@@ -195,7 +226,19 @@ impl<'a> Source<'a> {
             }
             Ok(())
         })?;
-        Ok(Self { name, buffered, filter, opens_acls, count, deletes, quotas })
+
+        if deletes && !(is_complete && has_root) {
+            let (place, part) = if is_complete {
+                ("", "the exported znode itself")
+            } else {
+                ("the last line of ", "\"complete\":true")
+            };
+            return Err(Failure::refused(format!(
+                "--delete needs an export of a whole subtree, but {place}{name} lacks {part}. \
+                 Export it again with this release, and without --only"
+            )));
+        }
+        Ok(Self { name, buffered, filter, root, opens_acls, count, deletes, quotas })
     }
 
     /// Passes on the znodes in order, with the ACLs that they are to get.
@@ -209,40 +252,20 @@ impl<'a> Source<'a> {
         };
         match &self.buffered {
             Some(nodes) => nodes.iter().cloned().try_for_each(admit),
-            None => read_nodes(self.name, None, &mut admit).map(drop),
+            None => read_nodes(self.name, &mut admit).map(drop),
         }
     }
 }
 
-/// Reads an export, and passes on its znodes in order. Returns its last line. `pruned` is the
-/// server's path below which `--delete` deletes.
-fn read_nodes(name: &str, pruned: Option<&str>, each: Visitor<'_>) -> Result<Trailer, Failure> {
+/// Reads an export, and passes on its znodes in order. Returns its root and its last line.
+fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(Option<String>, Trailer), Failure> {
     let source = files::open_input(name).map_err(|error| file_failure("read", name, &error))?;
     let mut outcome = export_file::read_nodes(name, source, each);
     // Error messages quote the file's content, which may contain control characters.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
         *message = text::escape_controls(message);
     }
-
-    let (root, trailer) = outcome?;
-    let Some(pruned) = pruned else { return Ok(trailer) };
-    // As with `cp`, a user may name the parent of the copy. That would delete all its siblings.
-    if let Some(root) =
-        root.filter(|root| root != pruned && path::is_within(root, pruned.trim_end_matches('/')))
-    {
-        return Err(Failure::refused(format!(
-            "{name} is an export of {root}, but --delete would replace all of {pruned}. Import it \
-             to {root}, or change \"root\" in its first line if you mean that",
-            root = format_cell(&root)
-        )));
-    }
-    if !trailer.is_complete {
-        return Err(Failure::refused(format!(
-            "--delete needs an export of a whole subtree, but the last line of {name} lacks \
-             \"complete\":true. Export it again with this release, and without --only"
-        )));
-    }
-    Ok(trailer)
+    outcome
 }
 
 /// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
@@ -251,7 +274,7 @@ fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
         Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
             "{name}: the ACL of \"{}\" has digest:{id}, whose hash was masked in the export, so \
              no password matches it. Export again with ADMIN permission, use open ACLs with \
-             `import -n`, or accept such ACLs with `import -m`",
+             `import --open-acls`, or accept such ACLs with `import -m`",
             node.path
         ))),
         _ => Ok(()),
@@ -448,6 +471,7 @@ impl Importer<'_> {
             _ => None,
         };
         self.report.replaced += u64::from(replaced_part.is_some());
+        self.report.changed_acls += u64::from(matches!(acl, Some(Ok(()))));
 
         match (data, acl) {
             (Some(Err(error)), _) => self.report.fail(path, node, "setData", error, replaced_part),

@@ -1,14 +1,14 @@
 //! Compares an export with the server's znodes before an import writes, and for `--dry-run`. It
 //! only reads, so it cannot tell whether the server would permit the writes.
 
-use super::report::MAX_LISTED_ZNODES;
+use super::report::{MAX_LISTED_ZNODES, acls_text};
 use super::target_path;
 use crate::commands::Context;
 use crate::commands::sequences::{SequenceCounters, children_created};
 use crate::commands::window::RequestWindow;
 use crate::commands::writes::Tally;
 use crate::formats::export::{Kind, Node};
-use crate::formats::failure::{CallError, Failure};
+use crate::formats::failure::{CallError, Failure, Origin};
 use crate::formats::{path, text};
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
@@ -105,9 +105,9 @@ pub(super) struct Plan<'a> {
     ephemerals: HashSet<String>,
     /// The first parent in which a missing znode cannot be created.
     bad_parent: Option<(String, BadParent)>,
-    /// The existing container, TTL and ephemeral znodes whose kind differs from the export. The
-    /// import cannot change a kind, so it warns that the server may delete them.
-    transient: Vec<(String, Kind)>,
+    /// The existing ephemeral znodes that the import accepts. It cannot make them persistent, so it
+    /// warns that the server may delete them.
+    transient: Vec<String>,
     /// The number of ACLs that are [`AclMatch::Masked`].
     masked: u64,
     /// The first existing znode other than `/`, which the NodeExists error names.
@@ -115,7 +115,9 @@ pub(super) struct Plan<'a> {
     /// The znodes that prevent the import, with their differences.
     conflicts: Vec<(String, Vec<&'static str>)>,
     created: u64,
-    replaced: u64,
+    pub replaced: u64,
+    /// How many of the replaced znodes get another ACL.
+    changed_acls: u64,
     unchanged: u64,
     skipped: u64,
 }
@@ -149,6 +151,7 @@ impl<'a> Plan<'a> {
             conflicts: Vec::new(),
             created: 0,
             replaced: 0,
+            changed_acls: 0,
             unchanged: 0,
             skipped: 0,
         }
@@ -235,6 +238,8 @@ impl<'a> Plan<'a> {
         let action = match self.on_existing {
             OnExisting::Replace if !differences.is_empty() => {
                 self.replaced += 1;
+                self.changed_acls +=
+                    u64::from(!self.keeps_acls && comparison.acl == AclMatch::Different);
                 self.sequences.note_change(path, 0);
                 "replace"
             }
@@ -300,7 +305,7 @@ impl<'a> Plan<'a> {
         if children_created(stat) > 0 {
             self.counters.insert(path.to_owned(), children_created(stat));
         }
-        if matches!(Kind::of(stat.ephemeral_owner), Kind::Ephemeral(_)) {
+        if stat.ephemeral_owner != 0 {
             self.ephemerals.insert(path.to_owned());
         }
     }
@@ -348,11 +353,10 @@ impl<'a> Plan<'a> {
             _ => data.unwrap_or_default() == node.data.as_deref().unwrap_or_default(),
         };
 
-        // The server may delete a znode of any kind but persistent, and no request changes a kind.
-        let kind = Kind::of(stat.ephemeral_owner);
-        let is_transient = kind != Kind::Persistent && kind != node.kind;
+        // No request makes an ephemeral znode persistent.
+        let is_transient = self.ephemerals.contains(path);
         if is_transient && self.on_existing != OnExisting::KeepIfSame {
-            self.transient.push((path.to_owned(), kind));
+            self.transient.push(path.to_owned());
         }
 
         let parts = [
@@ -367,13 +371,10 @@ impl<'a> Plan<'a> {
     /// Warns of what the import can neither check nor change.
     pub(super) fn warn(&self) {
         let warn = |text: String| self.context.console.error(&format!("Warning: {text}"));
-        for (path, kind) in self.transient.iter().take(MAX_LISTED_ZNODES) {
-            let kind = match kind {
-                Kind::Container => "a container".to_owned(),
-                Kind::Ttl(ttl_ms) => format!("a znode with a TTL of {ttl_ms} ms"),
-                _ => "an ephemeral znode".to_owned(),
-            };
-            warn(format!("{path} stays {kind}, unlike in the export, so the server may delete it"));
+        for path in self.transient.iter().take(MAX_LISTED_ZNODES) {
+            warn(format!(
+                "{path} stays an ephemeral znode, unlike in the export, so the server may delete it"
+            ));
         }
 
         if self.transient.len() > MAX_LISTED_ZNODES {
@@ -441,6 +442,7 @@ impl<'a> Plan<'a> {
         let (raised, children) = self.print_counters();
 
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
+        let acls = acls_text("change", self.changed_acls);
         let exceeds_limit = children > max_children;
         let conflicts = self.conflicts.len();
         self.context.print_result(
@@ -452,7 +454,7 @@ impl<'a> Plan<'a> {
                     None => String::new(),
                 };
                 format!(
-                    "Would import {created} znodes into {root}, replace {replaced}, find \
+                    "Would import {created} znodes into {root}, replace {replaced}{acls}, find \
                      {unchanged} unchanged, skip {skipped} ephemeral znodes, and raise {raised} \
                      sequence counters.{limit}{surplus} Nothing was changed"
                 )
@@ -461,6 +463,7 @@ impl<'a> Plan<'a> {
                 json!({
                     "dryRun": true, "path": root, "created": created, "replaced": replaced,
                     "unchanged": unchanged, "existing": conflicts, "skipped": skipped,
+                    "aclsChanged": self.changed_acls,
                     "countersRaised": raised, "countersOverLimit": exceeds_limit,
                     "rewritten": 0, "extra": extra, "deleted": deletion.map_or(0, |it| it.changed),
                 })
@@ -474,7 +477,7 @@ impl<'a> Plan<'a> {
             }
             None => return Ok(()),
         };
-        Err(Failure::refused(format!("The import would fail: {obstacle}")))
+        Err(Failure::new(format!("The import would fail: {obstacle}"), 1, Origin::Server))
     }
 
     /// Prints the counters that the import would raise. Returns their number, and the number of

@@ -11,6 +11,11 @@ use serde_json::{Value, json};
 /// The number of znodes that text output lists. JSON lists all.
 pub(super) const MAX_LISTED_ZNODES: usize = 20;
 
+/// Formats the part of a summary that counts changed ACLs, if there are any.
+pub(super) fn acls_text(verb: &str, count: u64) -> String {
+    if count == 0 { String::new() } else { format!(", {verb} {count} ACLs") }
+}
+
 /// The results of the znodes that an import has reached, which are the first ones of its file.
 pub(super) struct Report<'a> {
     root: &'a str,
@@ -19,6 +24,8 @@ pub(super) struct Report<'a> {
     ephemerals: u64,
     pub created: u64,
     pub replaced: u64,
+    /// How many of the replaced znodes have got another ACL.
+    pub changed_acls: u64,
     kept: u64,
     failed: Vec<FailedRequest>,
     /// What `--delete` has done.
@@ -43,6 +50,7 @@ impl<'a> Report<'a> {
             ephemerals,
             created: 0,
             replaced: 0,
+            changed_acls: 0,
             kept: 0,
             failed: Vec::new(),
             deletion: None,
@@ -144,8 +152,9 @@ impl<'a> Report<'a> {
         let Self { root, created, replaced, ephemerals, kept, .. } = self;
         let kept = if *kept > 0 { format!(", kept {kept} existing ones") } else { String::new() };
         format!(
-            "Imported {created} znodes into {root}, replaced {replaced}, skipped {ephemerals} \
+            "Imported {created} znodes into {root}, replaced {replaced}{}, skipped {ephemerals} \
              ephemeral znodes{kept}{}",
+            acls_text("changed", self.changed_acls),
             self.deletion_text()
         )
     }
@@ -158,6 +167,7 @@ impl<'a> Report<'a> {
         let Self { root, created, replaced, ephemerals, kept, .. } = self;
         let mut summary =
             json!({"path": root, "created": created, "replaced": replaced, "skipped": ephemerals});
+        summary["aclsChanged"] = self.changed_acls.into();
         if *kept > 0 {
             summary["kept"] = (*kept).into();
         }

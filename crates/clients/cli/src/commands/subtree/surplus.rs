@@ -13,6 +13,8 @@ pub(super) struct Surplus<'a> {
     pub znodes: Pruning<'a>,
     /// False if some children could not be listed.
     pub is_complete: bool,
+    /// The size of the subtree, without ephemeral znodes and `/zookeeper`.
+    pub total: u64,
 }
 
 /// Selects the znodes below `root` for which `is_expected` is false. Ephemeral znodes belong to the
@@ -29,6 +31,7 @@ pub(super) fn find<'a>(
     let progress = Progress::znodes("Looking for other znodes", None);
     let mut surplus = Pruning::new(context, false);
     let mut is_complete = true;
+    let mut total = 0;
     let mut walk = Walk::new(context.session, root, usize::MAX, Leaves::Skip);
     while let Some(batch) = walk.next_batch()? {
         progress.add(batch.len() as u64);
@@ -45,6 +48,7 @@ pub(super) fn find<'a>(
                 progress.suspend(|| context.console.error(&format!("Not compared: {problem}")));
             }
 
+            total += u64::from(!znode.is_ephemeral());
             if znode.depth == 0 || znode.is_ephemeral() || is_expected(&znode.path) {
                 surplus.keep(&znode.path);
             } else {
@@ -52,5 +56,5 @@ pub(super) fn find<'a>(
             }
         }
     }
-    Ok(Surplus { znodes: surplus, is_complete })
+    Ok(Surplus { znodes: surplus, is_complete, total })
 }
