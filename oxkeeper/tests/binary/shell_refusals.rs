@@ -69,7 +69,13 @@ fn script_fails_and_names_a_line_that_zkcli_would_not_refuse() {
         "create /c data world:anyone:rx",
         "setAcl --add auth::r /a",
         "set /a --file missing",
+        "setAcl --remove world:anyone: /a",
         "export /a >a.json",
+        "export /a 1>a.json",
+        "export /a &",
+        "export --auth-file auth.txt /a a.json",
+        "top --bad",
+        "top -i soon",
         "import -n a.json /a",
         "find /a -acl world:anybody:r",
     ] {
@@ -103,7 +109,10 @@ fn no_change_runs_with_an_ignored_option() {
         }
     }
     fixture.run(&format!("-n org.apache.zookeeper.ZooKeeperMain -server {server} rmr /a"), 2);
-    fixture.run("-n org.apache.zookeeper.server.PurgeTxnLog data -n 3", 2);
+    for option in ["-n", "-Dry-run", "-DdryRun=true"] {
+        let line = format!("{option} org.apache.zookeeper.server.PurgeTxnLog data -n 3");
+        assert!(fixture.run(&line, 2).contains("nothing was run"), "{option}");
+    }
 
     fixture.write("stdin", b"deleteall /a\nredo 0\nls /a\n");
     for option in ["-n", "-timeout"] {
@@ -113,6 +122,20 @@ fn no_change_runs_with_an_ignored_option() {
         ("-n ls /a", 0, "[child]"),
         ("-n get --value /a", 0, "old"),
         ("-Xmx256m -ea -Dproc_zkcli -r -waitforconnection -- deleteall /a", 0, ""),
+    ]);
+}
+
+#[test]
+fn exports_and_authenticated_reads_run_with_an_ignored_option() {
+    let fixture = fixture();
+    script(&fixture, b"addauth digest u:p\ncreate /secret hidden auth::r\n", 0);
+
+    fixture.write("stdin", b"addauth digest u:p\nget /secret\n");
+    fixture.expect(&[
+        ("-unknown", 0, "hidden"),
+        ("-unknown export /a", 0, "oxkeeper-export"),
+        ("-unknown export -e /a -", 0, "oxkeeper-export"),
+        ("-unknown export /a a.json", 2, "unknown or incomplete"),
     ]);
 }
 

@@ -325,7 +325,7 @@ impl Command {
         let is_auth_file = |token: &String| token.split('=').next() == Some("--auth-file");
         if tokens.iter().position(is_auth_file).is_some_and(|at| !self.expects_data(&tokens[..at]))
         {
-            return Err(Failure::refused("--auth-file must precede the command"));
+            return Err(Failure::skipped("--auth-file must precede the command"));
         }
 
         let has_own_parser = self.arity == Arity::Ignored;
@@ -433,6 +433,19 @@ pub(crate) fn find(name: &str) -> Option<&'static Command> {
 pub(crate) fn is_change(tokens: &[String]) -> bool {
     let Some(command) = tokens.first().and_then(|name| find(name)) else { return false };
     command.is_change || (command.name == "find" && tokens.iter().any(|it| it == "-delete"))
+}
+
+/// Returns whether a command changes more than its own session and standard output.
+pub(crate) fn is_lasting_change(tokens: &[String]) -> bool {
+    let Some(command) = tokens.first().and_then(|name| find(name)) else { return false };
+    match command.name {
+        "addauth" | "addWatch" | "removewatches" => false,
+        "export" => {
+            let parsed = command.options.parse(tokens);
+            parsed.is_ok_and(|parsed| parsed.operands.get(2).is_some_and(|file| file != "-"))
+        }
+        _ => is_change(tokens),
+    }
 }
 
 /// Returns whether a token is a command's option that zkCli does not have. Single letters count

@@ -79,7 +79,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
     let command = std::mem::take(&mut invocation.command);
     let refusal_of_changes = invocation.refusal_of_changes();
     if let Some(refusal) = &refusal_of_changes
-        && commands::is_change(&command)
+        && commands::is_lasting_change(&command)
     {
         return fail(&console, refusal);
     }

@@ -276,7 +276,7 @@ impl Shell {
             return Err(Failure::skipped(flaw.to_string()));
         }
         if let Some(refusal) = &self.refusal_of_changes
-            && commands::is_change(&tokens)
+            && commands::is_lasting_change(&tokens)
         {
             return Err(refusal.clone().into_skipped());
         }

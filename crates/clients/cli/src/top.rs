@@ -74,8 +74,10 @@ pub(crate) fn run(
     credentials: Option<&Credentials>,
     is_terminal: bool,
 ) -> Result<(), Failure> {
-    let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
-    let options = OPTIONS.parse(tokens).map_err(|error| Failure::invalid_option("top", &error))?;
+    let usage = || Failure::skipped(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
+    let options = OPTIONS
+        .parse(tokens)
+        .map_err(|error| Failure::invalid_option("top", &error).into_skipped())?;
     if !options.operands.is_empty() {
         return Err(usage());
     }

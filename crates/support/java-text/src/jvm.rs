@@ -51,11 +51,17 @@ pub fn is_flag(argument: &str) -> bool {
         matches!(prefix, "-mx" | "-ms" | "-ss") && size.starts_with(|c: char| c.is_ascii_digit())
     });
 
-    has_suffix("-D")
+    (has_suffix("-D") && !is_dry_run(name))
         || has_suffix("-X")
         || is_size
         || takes_value(name)
         || OTHER_FLAGS.split(' ').any(|flag| flag == name)
+}
+
+/// Returns whether a name that looks like a property asks for a dry run: `-Dry-run`, or Maven's
+/// `-DdryRun`. Such a safeguard must not pass as a flag without effect.
+fn is_dry_run(name: &str) -> bool {
+    matches!(&*name.to_ascii_lowercase().replace(['-', '_', '.'], ""), "dryrun" | "ddryrun")
 }
 
 /// Returns whether the argument after this flag is its value.
@@ -209,6 +215,9 @@ fn split(text: &str, syntax: Syntax) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
+
+    const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
     #[test]
     fn launcher_flags_are_told_from_other_options() {
@@ -222,9 +231,6 @@ mod tests {
             assert!(!is_flag(option), "{option}");
         }
     }
-    use std::fs;
-
-    const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
     fn words(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_owned).collect()

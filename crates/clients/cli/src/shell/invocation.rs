@@ -99,7 +99,7 @@ impl Invocation {
                 "--json" => invocation.is_json = true,
                 "--help" => invocation.wants_help = true,
                 "--" => {}
-                _ if token.starts_with("-D") && jvm::is_flag(&token) && !is_dry_run(&token) => {
+                _ if token.starts_with("-D") && jvm::is_flag(&token) => {
                     invocation.properties.define(&token[2..])
                 }
                 _ if token.starts_with('-') => invocation.unknown_options.push(token),
@@ -146,9 +146,7 @@ impl Invocation {
     pub(crate) fn refusal_of_changes(&self) -> Option<Failure> {
         let is_lost = |option: &&String| {
             // The JVM has flags with these names, but here they are slips.
-            !jvm::is_flag(option)
-                || matches!(option.as_str(), "-server" | "-p")
-                || is_dry_run(option)
+            !jvm::is_flag(option) || matches!(option.as_str(), "-server" | "-p")
         };
         // The value may be a password.
         let option = self.unknown_options.iter().find(is_lost)?.split('=').next()?;
@@ -206,13 +204,6 @@ impl Invocation {
         }
         Ok(properties)
     }
-}
-
-/// Returns whether a token that looks like a property asks for a dry run: `-Dry-run`, or Maven's
-/// `-DdryRun=true`.
-fn is_dry_run(token: &str) -> bool {
-    let name = token.split('=').next().unwrap_or_default();
-    matches!(&*name.to_ascii_lowercase().replace(['-', '_', '.'], ""), "dryrun" | "ddryrun")
 }
 
 /// Turns `--server` and `--server=value` into zkCli's `-server`, and likewise for the other long

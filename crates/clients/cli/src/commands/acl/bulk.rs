@@ -103,7 +103,7 @@ pub(super) fn edit(
     });
     let result = sent.and(editor.writes.finish().map_err(Failure::from));
     let tally = editor.writes.tally;
-    let is_complete = editor.is_complete && tally.failed == 0;
+    let is_complete = editor.is_complete;
     let edit = editor.edit;
     let scanned = scan.finish();
 
@@ -115,8 +115,16 @@ pub(super) fn edit(
 
     let action = if is_dry_run { "Would change the ACL of" } else { CHANGED };
     tally.print(context, action, "changed", is_dry_run);
+
+    // This refusal is the client's own, so a script must not end as if the ACLs were changed.
+    if result.is_ok() && !is_complete && !is_dry_run {
+        if let Err(failure) = &scanned {
+            context.console.failure(failure);
+        }
+        return Err(Failure::skipped("The change is incomplete: see the skipped znodes above."));
+    }
     result.and(scanned)?;
-    if is_complete { Ok(()) } else { Err(Failure::Reported) }
+    if is_complete && tally.failed == 0 { Ok(()) } else { Err(Failure::Reported) }
 }
 
 struct Editor<'a> {

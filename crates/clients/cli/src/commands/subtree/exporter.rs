@@ -19,12 +19,17 @@ use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
+/// Returns whether a Unix shell would read a word as an operator or a comment, not as a file.
+fn is_unix_shell_syntax(word: &str) -> bool {
+    ["#", "|", "&", ";", "<", ">", "1>", "2>"].iter().any(|start| word.starts_with(start))
+}
+
 pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
 
     let file = arguments.parsed.operands.get(2).filter(|file| *file != "-");
-    if let Some(file) = file.filter(|file| file.starts_with(['>', '|', '#'])) {
+    if let Some(file) = file.filter(|file| is_unix_shell_syntax(file)) {
         return Err(Failure::refused(format!(
             "Nothing was exported: this shell has no redirections, pipes or comments. Name only \
              the file, or write ./{file} for a file of that name"
