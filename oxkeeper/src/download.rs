@@ -2,13 +2,17 @@
 //! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes
 //! verification.
 
+use crate::common::calendar::LocalZone;
 use crate::common::security;
 use crate::common::url::Url;
 use clap::ArgMatches;
+use jiff::{civil::DateTime, tz::Offset};
+use oxkeeper_admin_api::routes::SnapshotQuery;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::http::{self, Response};
 use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_datadir::archive::{self, Archive, Saved};
+use oxkeeper_datadir::{Retention, loss};
 use oxkeeper_driver::{Connection, Properties, Security};
 use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
@@ -20,17 +24,13 @@ const DEFAULT_PORT: u16 = 8080;
 /// The AdminServer command that streams a snapshot. ZooKeeper ignores `persist=false`, and also
 /// keeps the snapshot in its dataDir.
 const COMMAND: &str = "snapshot?streaming=true&persist=false";
-/// The exit code if the new snapshot has a lower zxid than an earlier backup. The snapshot is saved
-/// anyway, so a retry would succeed and hide the possible data loss. The separate code lets a
-/// scheduler avoid that retry.
-const EXIT_ZXID_FELL: u8 = 3;
 /// An unresponsive server is skipped after this time, not after the much longer `--timeout`.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts per server while it is rate limited or its snapshots are fuzzy.
 const MAX_ATTEMPTS: usize = 3;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(crate) fn run(matches: &ArgMatches, retention: Option<Retention>) -> Result<u8, Failure> {
     let texts = |name| matches.get_many::<String>(name).into_iter().flatten();
     let path = |name| matches.get_one::<PathBuf>(name).map(PathBuf::as_path);
     let servers = texts("server").map(|text| Url::parse(text, DEFAULT_PORT));
@@ -47,11 +47,23 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     properties.apply_address_preference();
     let client = Client::new(matches, properties, has_https)?;
 
-    let mut archive = Archive::open(client.directory)?;
-    if let Some(warning) = archive.warning() {
-        eprintln!("{warning}");
+    let mut archive = Archive::open(client.directory, retention)?;
+    let outcome = client.save_from_any(servers, &mut archive);
+    for note in archive.take_notes() {
+        eprintln!("{note}");
     }
-    let saved = client.save_from_any(servers, &mut archive)?;
+
+    // No other failure may hide a loss of data.
+    let (saved, reporting_server) = outcome.or_else(|failure| {
+        loss::check(client.directory).inspect_err(|_| eprintln!("{failure}")).and(Err(failure))
+    })?;
+    let retained = if saved.exempted.is_empty() { archive.retain(&saved.entry) } else { Ok(()) };
+    if let Some(second) = archive::list(client.directory)?.first().and_then(second_of) {
+        print_oldest_time(second * 1000);
+    }
+    loss::check(client.directory)?;
+
+    // The snapshot is saved, so a retry would succeed and hide the fall.
     if let Some(last) = saved.exempted.last() {
         let message = format!(
             "The zxid has fallen since {}: the ensemble may have lost data, or was restored. The \
@@ -59,13 +71,24 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
              restore one by its file name, or delete them if they are obsolete",
             client.directory.join(last.name()).display()
         );
-        return Err(Failure { exit_code: EXIT_ZXID_FELL, message });
+        return Err(Failure { exit_code: loss::EXIT_NEEDS_ATTENTION, message });
     }
 
-    if let Some(count) = matches.get_one::<i32>("retain") {
-        archive.retain(count.unsigned_abs() as usize, &saved.entry)?;
+    if let Some(server) = reporting_server {
+        client.report(&server, retention.is_some_and(|retention| retention.days > 0));
     }
-    Ok(0)
+    retained.map(|()| 0)
+}
+
+/// Says how far a backup of either kind reaches back.
+pub(crate) fn print_oldest_time(time_ms: i64) {
+    say!("oldest restorable time: {}", LocalZone::new().format_iso(time_ms));
+}
+
+/// Returns the Unix time in the name of a download, in seconds.
+pub(crate) fn second_of(entry: &archive::Entry) -> Option<i64> {
+    let time = DateTime::strptime(archive::TIME_FORMAT, &entry.time).ok()?;
+    Some(Offset::UTC.to_timestamp(time).ok()?.as_second())
 }
 
 /// Why one attempt has failed.
@@ -118,19 +141,21 @@ impl<'a> Client<'a> {
     }
 
     /// Tries the servers in order until one delivers a snapshot. Each further round retries only
-    /// the servers whose error was transient.
+    /// the servers whose error was transient. Also returns that server if it accepts a report.
     fn save_from_any(
         &self,
         mut servers: Vec<Url>,
         archive: &mut Archive,
-    ) -> Result<Saved, Failure> {
+    ) -> Result<(Saved, Option<Url>), Failure> {
         for attempt in 0..MAX_ATTEMPTS {
             if attempt > 0 && !servers.is_empty() {
                 std::thread::sleep(RETRY_INTERVAL);
             }
             for server in std::mem::take(&mut servers) {
                 match self.save(&server, archive) {
-                    Ok(saved) => return Ok(saved),
+                    Ok((saved, accepts_report)) => {
+                        return Ok((saved, accepts_report.then_some(server)));
+                    }
                     Err(AttemptError { reason, is_transient }) => {
                         eprintln!("{server}: {}", oxkeeper_cli::escape_controls(&reason));
                         if is_transient {
@@ -141,11 +166,22 @@ impl<'a> Client<'a> {
             }
         }
         Err(Failure::unexpected(
-            "Backup failed: no snapshot was saved. Older backups are unchanged",
+            "Backup failed: no snapshot was saved. The newest backups are unchanged",
         ))
     }
 
-    fn save(&self, server: &Url, archive: &mut Archive) -> Result<Saved, AttemptError> {
+    /// Tells a server that its download is saved. The backup is good even if that fails.
+    fn report(&self, server: &Url, is_scheduled: bool) {
+        let kind = if is_scheduled { SnapshotQuery::SCHEDULED } else { "manual" };
+        let command = format!("snapshot?saved={kind}");
+        let response = self.get(server, &command, Some(&self.authorization), PROBE_TIMEOUT);
+        if let Err(error) = response.map_err(AttemptError::from).and_then(read_json) {
+            let reason = oxkeeper_cli::escape_controls(&error.reason);
+            eprintln!("{server}: cannot report the backup, so its age is not updated: {reason}");
+        }
+    }
+
+    fn save(&self, server: &Url, archive: &mut Archive) -> Result<(Saved, bool), AttemptError> {
         let probe = self.get(server, "is_read_only", None, PROBE_TIMEOUT.min(self.timeout));
         let probe = probe.map_err(|error| {
             let mut error = AttemptError::from(error);
@@ -198,7 +234,7 @@ impl<'a> Client<'a> {
             // `node_count` counts the root twice, as in Java.
             state.tree.node_count() - 1
         );
-        Ok(saved)
+        Ok((saved, response.header_names.iter().any(|name| name == SnapshotQuery::REPORT_HEADER)))
     }
 
     fn get(

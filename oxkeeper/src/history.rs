@@ -16,9 +16,12 @@ use downloads::Downloads;
 use location::Location;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::terminal::progress::Progress;
+use oxkeeper_datadir::commit_warning;
+use oxkeeper_datadir::restore::{CheckedState, check_state};
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
-    Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Point, Query, Scope, TxnPosition,
+    Bound, Budget, Cause, Detail, Entry, Error, Export, Gap, History, Point, Query, Scope,
+    TxnPosition,
 };
 use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
 use std::io::{self, BufWriter, Write};
@@ -89,7 +92,7 @@ impl Search<'_> {
     fn parse_bound(&self, option: &str) -> Result<Option<Bound>, Failure> {
         // An unreadable log is reported by the search itself.
         let zxids = || {
-            let last = self.history.last_zxid().unwrap_or(self.history.max_file_zxid());
+            let last = self.history.last_zxid().unwrap_or(self.history.files.max_file_zxid());
             self.first.map_or(last, |first| first.zxid)..=last
         };
         bound::parse(self.matches, option, zxids)
@@ -223,7 +226,7 @@ impl Search<'_> {
             remarks
                 .push("--since is earlier than the oldest transaction in these files.".to_owned());
         }
-        remarks.extend(newest.and_then(|zxid| self.uncommitted_warning(zxid)));
+        remarks.extend(newest.and_then(|zxid| commit_warning(&self.history.files, zxid)));
         let unread = self.history.session_log_errors().iter();
         remarks
             .extend(unread.map(|reason| format!("Cannot read the session records in {reason}.")));
@@ -235,16 +238,6 @@ impl Search<'_> {
         self.first.is_some_and(|first| match bound {
             Bound::Zxid(zxid) => zxid < first.zxid,
             Bound::Time(time_ms) => time_ms < first.time_ms,
-        })
-    }
-
-    /// Returns a warning if a transaction may still be truncated.
-    fn uncommitted_warning(&self, zxid: Zxid) -> Option<String> {
-        (!self.history.is_committed(zxid)).then(|| {
-            format!(
-                "Cannot confirm from these files that zxid {zxid} was committed. If this server \
-                 was partitioned or crashed, its last transactions may never have taken effect."
-            )
         })
     }
 
@@ -263,20 +256,66 @@ impl Search<'_> {
             self.location.check_logs()?;
         }
 
-        let root = self.path;
-        let exported_state = self.history.export(root, point).map_err(|error| match error {
-            Error::NoNode(..) => self.failure(&format!(
-                "{error}. Run without --export to see when it was created and deleted"
-            )),
-            error => self.failure(&error.to_string()),
-        })?;
+        let mut exported_state = self.read_state(&self.history, point)?;
+        let zxid = exported_state.zxid;
+        let checked = self.check_state(zxid)?;
+
+        // Only the first digest of an epoch shows that the end of the previous one is missing.
+        if let (Point::Time(_) | Point::Before(_), Some(next)) = (point, exported_state.next)
+            && next.epoch() != zxid.epoch()
+            && !self.matches.get_flag("ignore-digests")
+        {
+            self.check_state(next)?;
+        }
+
+        // A restore may have found that only an older snapshot agrees with the logs.
+        let mut files = self.history.files.clone();
+        let newest = files.snapshots.iter().rfind(|file| file.zxid <= zxid);
+        if newest.is_some_and(|newest| newest.name != checked.snapshot) {
+            files.snapshots.retain(|file| file.name == checked.snapshot);
+            let history = History::of_files(files, Budget::UNLIMITED);
+            exported_state = self.read_state(&history, Point::Zxid(zxid))?;
+        }
         self.progress.finish();
 
-        let remarks = self
-            .uncommitted_warning(exported_state.zxid)
-            .into_iter()
-            .chain(self.location.hints(&self.history));
-        export::print(self.matches, root, &exported_state, remarks)
+        // Without digests, a contradiction is the only sign of a missing log.
+        if let Some(inconsistent) = exported_state.inconsistent_zxid
+            && !checked.is_confirmed
+            && !self.matches.get_flag("ignore-digests")
+        {
+            return Err(self.failure(&format!(
+                "Transaction {inconsistent} is inconsistent with the preceding state; a log is \
+                 probably missing. Use --before {inconsistent}, or accept it with --ignore-digests"
+            )));
+        }
+
+        let mut remarks = checked.notes;
+        remarks.extend(commit_warning(&self.history.files, zxid));
+        remarks.extend(self.location.hints(&self.history));
+        export::print(self.matches, self.path, &exported_state, checked.is_overridden, remarks)
+    }
+
+    fn read_state(&self, history: &History<'_>, point: Point) -> Result<Export, Failure> {
+        history.export(self.path, point).map_err(|error| {
+            let advice = match &error {
+                Error::NoNode(..) => {
+                    "Run without --export to see when it was created and deleted".to_owned()
+                }
+                Error::InGap(Gap { after, .. }) => match self.check_state(*after) {
+                    Ok(_) => format!("To accept the loss of all later changes, use --at {after}"),
+                    Err(failure) => failure.message,
+                },
+                _ => return self.failure(&error.to_string()),
+            };
+            self.failure(&format!("{error}. {advice}"))
+        })
+    }
+
+    /// Checks the digests as a restore of that state would.
+    fn check_state(&self, zxid: Zxid) -> Result<CheckedState, Failure> {
+        let ignores_digests = self.matches.get_flag("ignore-digests");
+        let progress = |bytes| self.progress.add(bytes);
+        check_state(&self.history.files, zxid, ignores_digests, "--at", &progress)
     }
 }
 

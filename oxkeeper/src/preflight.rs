@@ -4,7 +4,6 @@
 mod admin_server;
 mod clickhouse;
 mod data_files;
-mod digests;
 pub(crate) mod dry_run;
 mod hbase_site;
 mod java_only;
@@ -26,22 +25,29 @@ use crate::common::security;
 use members::ServerReports;
 pub(crate) use members::refuse_reload_for_unlisted;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};
-use oxkeeper_kernel::listeners;
+use oxkeeper_kernel::{listeners, users};
 use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_server::preflight as start;
-use oxkeeper_store::recovery::check_state_files;
-use oxkeeper_store::{Directories, RealDisk};
+use oxkeeper_store::Directories;
+use oxkeeper_store::store::integrity::find_rescue_snapshots;
 use report::code_of;
 use running::RunningServer;
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Mutex;
 
 /// The first argument that selects [`dry_run`].
 pub(crate) const FLAG: &str = "--preflight";
 
 /// Prints the warnings that a start would log.
 struct WarningLogger;
+
+/// What [`WarningLogger`] prints before each message.
+static LOG_PREFIX: Mutex<&str> = Mutex::new("");
 
 impl log::Log for WarningLogger {
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
@@ -50,24 +56,39 @@ impl log::Log for WarningLogger {
 
     fn log(&self, record: &log::Record<'_>) {
         if self.enabled(record.metadata()) {
-            say!("warning  {}", record.args());
+            say!("warning  {}{}", unpoisoned(LOG_PREFIX.lock()), record.args());
         }
     }
 
     fn flush(&self) {}
 }
 
-/// Loads the TLS and SASL credentials as startup does.
-fn check_security(report: &mut Report, config: &ServerConfig) {
-    let is_shown = log::set_logger(&WarningLogger).is_ok();
-    if is_shown {
-        log::set_max_level(log::LevelFilter::Warn);
-    }
-    let findings = start::check_security(config);
-    if is_shown {
-        log::set_max_level(log::LevelFilter::Off);
-    }
-    report.add(findings);
+/// Runs a check, and prints the warnings that it logs.
+fn with_warnings<T>(prefix: &'static str, check: impl FnOnce() -> T) -> T {
+    // A later call finds the logger in place.
+    let _ = log::set_logger(&WarningLogger);
+    *unpoisoned(LOG_PREFIX.lock()) = prefix;
+    log::set_max_level(log::LevelFilter::Warn);
+    let outcome = check();
+    log::set_max_level(log::LevelFilter::Off);
+    outcome
+}
+
+/// Returns a file of the server's user, if this process is root and that user is not: the running
+/// server's, or else the owner of the data.
+fn server_user(data_dirs: &Directories, running: Option<&RunningServer>) -> Option<Metadata> {
+    let files = match running.and_then(RunningServer::replaced_process) {
+        // This is a link that belongs to the user of the process.
+        Some(process) => vec![fs::symlink_metadata(&process.directory)],
+        None => vec![fs::metadata(data_dirs.snapshots()), fs::metadata(&data_dirs.data)],
+    };
+    let user = files.into_iter().flatten().find(|file| file.uid() != 0)?;
+    users::as_owner_of(&user, || ()).map(|()| user)
+}
+
+/// Runs a check with the permissions of the server's `user`.
+fn as_user<T: Send>(user: Option<&Metadata>, check: impl Fn() -> T + Sync) -> T {
+    user.and_then(|user| users::as_owner_of(user, &check)).unwrap_or_else(check)
 }
 
 /// Returns the `-D` flags that are meant for the checked server. If `zookeeper.client.secure` is
@@ -171,9 +192,19 @@ fn check_startup(
     let usable =
         data_dirs.as_ref().filter(|it| data_files::check_directories(report, it, replaced));
 
+    let mut user = None;
     if let Some(config) = config {
         start::prepare(request, config);
-        check_security(report, config);
+        user = server_user(&config.directories(), running);
+        if let Some(uid) = user.as_ref().map(Metadata::uid) {
+            report.note(&format!(
+                "permissions are tested as uid {uid}, which runs or owns the server"
+            ));
+            if let Err(error) = as_user(user.as_ref(), || config::load(request).map(drop)) {
+                report.fail(code_of(error.exit_code), &error.message);
+            }
+        }
+        report.add(with_warnings("", || as_user(user.as_ref(), || start::check_security(config))));
         let listeners = replaced.map(listeners::list).unwrap_or_default();
         let released = own_ports::released(config, &listeners);
         report.add(start::check_ports_replacing(config, &released));
@@ -184,36 +215,49 @@ fn check_startup(
         }
     }
 
-    if let Some(data_dirs) = &data_dirs {
-        let is_member = config.is_some_and(|config| config.ensemble.is_some());
-        data_files::check_log_directory(report, data_dirs, is_member);
-    }
-    if let Some(data_dirs) = usable {
-        let trusts_logs = config.is_none_or(|config| config.storage.trust_empty_snapshot);
-        if let Err(error) = check_state_files(&RealDisk::shared(), &data_dirs.snapshots()) {
-            report.fail(EXIT_UNEXPECTED_ERROR, &error.to_string());
-        }
-        data_files::check_first_snapshot(report, data_dirs, trusts_logs);
+    let Some(data_dirs) = &data_dirs else { return Ok(()) };
+    if let Some(config) = config {
         let is_running = running.is_some() || data_files::is_in_use(data_dirs);
-        let base = data_files::check_files(report, data_dirs, is_running)?;
-        let has_member_digests =
-            |it: &ServerConfig| it.ensemble.is_some() && it.nodes.digest_enabled;
-        if let Some((base, config)) = base.zip(config.filter(|it| has_member_digests(it))) {
-            digests::check(report, config, base, is_running);
-        }
+        check_data(report, config, user.as_ref(), is_running);
+    }
+
+    let is_member = config.is_some_and(|config| config.ensemble.is_some());
+    data_files::check_log_directory(report, data_dirs, is_member);
+    if usable.is_some() {
+        let trusts_logs = config.is_none_or(|config| config.storage.trust_empty_snapshot);
+        data_files::check_files(report, data_dirs, trusts_logs)?;
         if let Some(warning) = clickhouse::warning(data_dirs) {
             report.warn(&warning);
         }
     }
-
-    // A rescue snapshot stops a start even if the directories are gone.
-    if let Some(data_dirs) = &data_dirs
-        && let Some(config) = config.filter(|config| config.ensemble.is_none())
-    {
-        let is_running = running.is_some() || data_files::is_in_use(data_dirs);
-        digests::check_standalone(report, config, is_running);
-    }
     Ok(())
+}
+
+/// Gives the verdict of a start on the data files.
+fn check_data(
+    report: &mut Report,
+    config: &ServerConfig,
+    user: Option<&Metadata>,
+    is_running: bool,
+) {
+    if !is_running {
+        let check = || as_user(user, || oxkeeper_server::check_data(config));
+        return report.add(with_warnings("a start would log: ", check));
+    }
+
+    // A second tree could exceed a memory limit that this process shares with the server.
+    report.add(as_user(user, || oxkeeper_server::check_data_in_use(config)));
+    report.note("digests were not checked, because a server is using the directory");
+    if config.ensemble.is_none() {
+        for snapshot in find_rescue_snapshots(&config.directories()) {
+            report.warn(&format!(
+                "found the rescue snapshot {}: the next start is refused if the data ends before \
+                 zxid {}",
+                snapshot.path.display(),
+                snapshot.zxid
+            ));
+        }
+    }
 }
 
 /// Checks what changes when this configuration replaces a running server, and whether a rollback

@@ -17,6 +17,7 @@ mod restored_sessions;
 pub(crate) mod session_key;
 pub(crate) mod session_log;
 pub(crate) mod snapshots;
+pub(crate) mod stamps;
 pub(crate) mod streaming;
 pub(crate) mod transaction_writer;
 mod write_probe;

@@ -34,6 +34,7 @@ pub mod sasl;
 mod system;
 pub mod tls;
 
+pub use lifecycle::dry_run::{check_data, check_data_in_use};
 pub use lifecycle::reload::{
     CHECK_FLAG, Outcome, UnlistedSearch, request_reload, set_unlisted_search,
 };

@@ -13,4 +13,4 @@ mod thread_dump;
 mod threads;
 mod trimming;
 
-pub(crate) use server::serve;
+pub(crate) use server::{dry_run, serve};

@@ -5,10 +5,6 @@
 //! The *server to be replaced* is a ZooKeeper or Oxkeeper server that still runs on this machine
 //! during the checks, and may hold the same ports.
 
-mod recovery;
-
-pub use recovery::{KnownMismatch, check_standalone_data, known_mismatch};
-
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::admin::EXIT_ADMIN_SERVER;
@@ -29,9 +25,11 @@ use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::health::Usage;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
+use rustix::fs::Access;
 use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 
 /// The result of one check.
 #[derive(Debug)]
@@ -50,26 +48,27 @@ pub fn prepare(request: &Request, config: &ServerConfig) {
     config.apply_address_preference();
 }
 
-/// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about their content are
+/// Checks the audit log and the files for TLS, SASL and Kerberos. Warnings about their content are
 /// logged, and are not among the findings.
 #[must_use]
 pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
-    let mut findings = check_startup_security(config);
+    let mut findings = check_startup_files(config);
     match line_ports::prepare_configured_port(config, &ClientContext::default()) {
         Some(Err(SecurePortFailure { port, reason })) => findings.push(Finding::Warning(format!(
             "the server would start without the TLS port {port} of its server.N line: {reason}"
         ))),
         Some(Ok(_)) if !config.security.requires_client_tls() => findings
             .push(Finding::Passed("the client port certificate loaded successfully".to_owned())),
-        // The `server.N` line has no TLS port, or `check_startup_security` has already reported on
+        // The `server.N` line has no TLS port, or `check_startup_files` has already reported on
         // the same certificate.
         Some(Ok(_)) | None => {}
     }
     findings
 }
 
-/// Like [`check_security`], but without the optional TLS port of a `server.N` line.
-pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
+/// Like [`check_security`], but without the optional TLS port of a `server.N` line. The check
+/// before a reload calls it too.
+pub(crate) fn check_startup_files(config: &ServerConfig) -> Vec<Finding> {
     let uses_prometheus = matches!(config.operator.metrics, MetricsProvider::Prometheus { .. });
     let metrics_tls = if uses_prometheus { config.operator.metrics_tls.as_ref() } else { None };
     let metrics_outcome =
@@ -94,6 +93,7 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
     };
 
     let findings = [
+        check_audit_file(config).err().map(|reason| Finding::Failed(Failure::unexpected(reason))),
         to_finding(
             "the quorum TLS and SASL settings",
             LinkSecurity::open(config).map(|security| security.map(drop)),
@@ -104,6 +104,23 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
         to_finding("the client authentication files", check_schemes(config)),
     ];
     findings.into_iter().flatten().collect()
+}
+
+/// Checks that the audit log can be opened, without creating it.
+fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
+    if !config.operator.audit {
+        return Ok(());
+    }
+    let Some(file) = config.operator.audit_file.as_deref() else { return Ok(()) };
+
+    // Test the file itself or, if it does not exist yet, its nearest existing ancestor.
+    let existing = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let access = match (existing == file, existing.is_dir()) {
+        (true, true) => Err(rustix::io::Errno::ISDIR),
+        (false, false) => Err(rustix::io::Errno::NOTDIR),
+        _ => rustix::fs::access(existing, Access::WRITE_OK),
+    };
+    access.map_err(|error| format!("cannot open the audit log {}: {error}", file.display()))
 }
 
 /// Loads the key store and trust store of one family of `ssl.*` options, and discards them.

@@ -18,7 +18,7 @@ use oxkeeper_driver::Security;
 use oxkeeper_java_text::bounded;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
-use oxkeeper_store::Directories;
+use oxkeeper_store::{Directories, names};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -159,11 +159,15 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
     let calendar = LocalZone::new();
     let mut out = output::buffered_stdout();
     let mut code = 0;
+    if matches.get_flag("verify") {
+        let done = verify_txnlogs(matches, &mut out);
+        out.flush()?;
+        return done;
+    }
+
     for file in texts(matches, "file") {
         let path = Path::new(&file);
-        let done = if matches.get_flag("verify") {
-            verify_txnlog(&file, &mut out)
-        } else if matches.get_flag("chop") {
+        let done = if matches.get_flag("chop") {
             let zxid = zxid("zxid", text(matches, "zxid").expect("required by --chop"))?;
             txnlog::chop(path, zxid, &mut out, &mut io::stderr())
                 .map(|done| if done { 0 } else { EXIT_INVALID_INVOCATION })
@@ -178,6 +182,30 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
 
         out.flush()?;
         code = code.max(done?);
+    }
+    Ok(code)
+}
+
+/// Prints the verdict of each log in the order of their zxids, and the gaps between them. Returns
+/// the exit code.
+fn verify_txnlogs(matches: &ArgMatches, out: &mut impl Write) -> Result<u8, Failure> {
+    let mut files = texts(matches, "file");
+    files.sort_by_key(|file| Path::new(file).file_name()?.to_str().and_then(names::log_zxid));
+
+    let mut code = 0;
+    for file in &files {
+        code = code.max(verify_txnlog(file, out)?);
+        out.flush()?;
+    }
+
+    let paths: Vec<_> = files.iter().map(Path::new).collect();
+    for (gap, cover) in txnlog::gaps_between(&paths, path(matches, "data-dir"))? {
+        code = code.max(u8::from(cover.is_none()));
+        let verdict = match cover {
+            Some(snapshot) => format!("{snapshot} covers it, so a start does not need it"),
+            None => "no snapshot covers it. If the snapshots are elsewhere, add --data-dir".into(),
+        };
+        writeln!(out, "{gap}\n  {verdict}")?;
     }
     Ok(code)
 }

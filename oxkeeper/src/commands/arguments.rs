@@ -240,6 +240,14 @@ pub(super) fn history(command: Command) -> Command {
             .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
+            switch(
+                "ignore-digests",
+                "With --export: export despite a digest mismatch or a fuzzy snapshot",
+            )
+            .requires("export")
+            .conflicts_with_all(LISTING_OPTIONS),
+        )
+        .arg(
             switch("ephemerals", "With --export: include ephemeral znodes, which import skips")
                 .requires("export")
                 .conflicts_with_all(LISTING_OPTIONS),
@@ -308,10 +316,19 @@ pub(super) fn txnlog(command: Command) -> Command {
             switch("verify", "Verify checksums, end-of-record markers and the zxid sequence")
                 .conflicts_with_all(["dump", "recover", "chop"]),
         )
+        .arg(
+            path_option(
+                "data-dir",
+                "DIR",
+                "With --verify: the dataDir with the snapshots, if the logs are elsewhere",
+            )
+            .requires("verify"),
+        )
         .arg(files("log.<zxid>"))
         .after_help(
             "--chop and --recover write a new file beside the original. A server would read it as \
-             a transaction log, so work on copies outside the data directory.",
+             a transaction log, so work on copies outside the data directory.\n\n--verify also \
+             fails on a gap between the files, unless a snapshot covers it.",
         )
 }
 
@@ -375,7 +392,13 @@ pub(super) fn backup(command: Command) -> Command {
                 .conflicts_with_all(["config", "from", "log-dir", "interval"])
                 .help_heading("Backup over the network")
         }))
-        .group(clap::ArgGroup::new("source").args(["config", "from", "server"]).required(true))
+        .group(clap::ArgGroup::new("source").args(["config", "from", "server"]))
+        .group(
+            clap::ArgGroup::new("action")
+                .args(["config", "from", "server", "acknowledge"])
+                .multiple(true)
+                .required(true),
+        )
         .arg(
             path_option("config", "ZOO.CFG", "Read dataDir and dataLogDir from this file")
                 .conflicts_with_all(["from", "log-dir"]),
@@ -400,16 +423,31 @@ pub(super) fn backup(command: Command) -> Command {
             )
             .value_parser(value_parser!(i32).range(3..)),
         )
+        .arg(
+            option(
+                "retain-days",
+                "N",
+                "With --retain: also keep one state for each of the last N days that have a backup",
+            )
+            .requires("retain")
+            .value_parser(value_parser!(u16).range(..=3660)),
+        )
+        .arg(option(
+            "acknowledge",
+            "NAME",
+            "Acknowledge the loss of data after this kept state, as the failed backup names it",
+        ))
         .after_help(
             "With --config or --from, snapshots and transaction logs are copied until you stop \
-             the command. The backup has the layout of a dataDir, and can be restored to any \
-             point since its oldest snapshot. If the server is restored, the previous history \
-             moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one snapshot is \
-             downloaded, verified and saved as snapshot-TIME-ZXID.snap. From another machine, \
-             or if ACLs protect znodes, authenticate as the superuser. A failed download leaves \
-             older backups unchanged. If the zxid has fallen, the snapshot is saved, --retain no \
-             longer applies to the earlier ones, and the exit code is 3.\n\n\
-             --retain deletes old files only after a new snapshot has been copied. If it cannot \
+             the command. The backup has the layout of a dataDir. If the server is restored, the \
+             previous history moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one \
+             snapshot is downloaded, verified and saved as snapshot-TIME-ZXID.snap. From another \
+             machine, or if ACLs protect znodes, authenticate as the superuser. A failed download \
+             leaves the newest backups unchanged.\n\nThe exit code is 3 if the data was copied, but \
+             needs attention: the server has lost its data, the zxid of a download has fallen, or \
+             the member has not served for over an hour. In the first two cases, --retain no \
+             longer applies to the earlier files.\n\n\
+             --retain deletes old files only after a new snapshot or daily state. If it cannot \
              delete one, the exit code is 1.\n\n--once verifies the newest snapshot and the logs \
              after it, and may need memory for the whole tree. Only `restore --check` verifies \
              older states and every digest. Corrupt files are named on standard error. If a \

@@ -8,8 +8,9 @@ use crate::download;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::terminal::progress::Progress;
-use oxkeeper_datadir::{Calendar as _, backup, restore};
+use oxkeeper_datadir::{Calendar as _, Retention, backup, loss, restore};
 use oxkeeper_store::Directories;
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -17,81 +18,206 @@ use std::time::{Duration, Instant};
 
 /// How long a continuous backup waits for the server to repair its files.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often a continuous backup reports its success, and checks whether a daily state is due.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
+    let target = path(matches, "to").expect("required");
+    let has_source = matches.contains_id("source");
+    if let Some(name) = text(matches, "acknowledge") {
+        acknowledge(target, name, has_source)?;
+    }
+    if !has_source {
+        return Ok(0);
+    }
+
+    let retention = matches.get_one::<i32>("retain").map(|count| Retention {
+        snapshots: count.unsigned_abs() as usize,
+        days: matches.get_one::<u16>("retain-days").map_or(0, |days| usize::from(*days)),
+    });
     if matches.contains_id("server") {
-        return download::run(matches);
+        return download::run(matches, retention);
     }
 
     let source = server_directories(matches, "from")?.expect("one of them is required");
-    let target = path(matches, "to").expect("required");
-    let mut backup_directory = backup::Backup::open(source, target)?;
-    let is_once = matches.get_flag("once");
-    let interval =
-        Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
-    let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
-
-    // A continuous backup may begin before the server's first write.
-    let knows_log_directory = matches.contains_id("config") || matches.contains_id("log-dir");
-    if is_once && !knows_log_directory {
-        backup_directory.check_source_has_log()?;
+    let mut run = Run { backup: backup::Backup::open(source, target)?, target, retention };
+    if !matches.get_flag("once") {
+        let interval_ms = *matches.get_one::<u64>("interval").expect("it has a default");
+        return run.continuously(Duration::from_millis(interval_ms));
     }
 
-    let mut failing_since = None;
-    loop {
-        let progress = Progress::bytes("Backing up");
-        let pass = backup_directory.pass_with_progress(retain, &|bytes| progress.add(bytes));
-        drop(progress);
+    // A continuous backup may begin before the server's first write.
+    if !matches.contains_id("config") && !matches.contains_id("log-dir") {
+        run.backup.check_source_has_log()?;
+    }
+    let outcome = run.once();
 
-        let pass = match pass {
-            Err(failure) if !is_once && backup_directory.awaits_repair() => {
-                let since = failing_since.get_or_insert_with(|| {
-                    eprintln!("Waiting for the server to repair its files: {}", failure.message);
-                    Instant::now()
-                });
-                if since.elapsed() > REPAIR_TIMEOUT {
-                    return Err(failure);
-                }
-                std::thread::sleep(interval);
-                continue;
-            }
-            pass => pass?,
-        };
-        failing_since = None;
-        for note in &pass.notes {
-            eprintln!("{note}");
-        }
+    // No other failure may hide a loss of data.
+    if let Err(loss) = loss::check(target) {
+        print_notes(outcome.err().map(|failure| failure.message));
+        return Err(loss);
+    }
+    outcome.map(|()| 0)
+}
+
+fn acknowledge(target: &Path, name: &str, has_source: bool) -> Result<(), Failure> {
+    if loss::acknowledge(target, name)? {
+        say!("Acknowledged the loss after {name}. Its files stay until you delete them");
+        return Ok(());
+    }
+
+    // A scheduled backup may keep the option after the files were deleted.
+    let message = format!("Nothing to acknowledge: {} has no kept state {name}", target.display());
+    if !has_source {
+        return Err(Failure::unexpected(message));
+    }
+    eprintln!("{message}");
+    Ok(())
+}
+
+/// A backup of a server's directories.
+struct Run<'a> {
+    backup: backup::Backup,
+    target: &'a Path,
+    retention: Option<Retention>,
+}
+
+impl Run<'_> {
+    fn once(&mut self) -> Result<(), Failure> {
+        let pass = self.pass()?;
+        print_pass(&pass)?;
 
         // Verify before purging, so that a backup that fails verification keeps its older files.
-        if is_once {
-            let progress = Progress::bytes("Verifying");
-            let notes = backup_directory.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
-            drop(progress);
-            for note in notes {
-                eprintln!("{note}");
+        self.verify()?;
+        let freshness = self.backup.check_fresh(point_in_time::now_ms());
+        let has_new_day = freshness.is_ok() && self.is_daily_state_due();
+        let purged = self.retain(&pass, has_new_day);
+        self.print_oldest_time();
+
+        freshness?;
+        self.report();
+        purged
+    }
+
+    fn continuously(&mut self, interval: Duration) -> Result<u8, Failure> {
+        let mut failing_since = None;
+        let mut checkpoint: Option<Instant> = None;
+        let mut reported_loss = None;
+        loop {
+            let pass = match self.pass() {
+                Err(failure) if self.backup.awaits_repair() => {
+                    let since = failing_since.get_or_insert_with(|| {
+                        eprintln!("Waiting for the server to repair its files: {failure}");
+                        Instant::now()
+                    });
+                    if since.elapsed() > REPAIR_TIMEOUT {
+                        return Err(failure);
+                    }
+                    std::thread::sleep(interval);
+                    continue;
+                }
+                pass => pass?,
+            };
+            failing_since = None;
+
+            let loss = loss::check(self.target).err();
+            if loss != reported_loss {
+                print_notes(&loss);
+                reported_loss = loss;
             }
-        }
 
-        // Only a new snapshot replaces old files, so a run that copies nothing deletes nothing.
-        let purge_result = match retain {
-            Some(retain) if !pass.snapshots.is_empty() => {
-                backup_directory.retain(retain, &LocalZone::new())?.check_complete()
+            let is_first = checkpoint.is_none();
+            let mut has_new_day = false;
+            if pass.is_complete && checkpoint.is_none_or(|it| it.elapsed() > CHECKPOINT_INTERVAL) {
+                checkpoint = Some(Instant::now());
+                has_new_day = self.checkpoint();
             }
-            _ => Ok(()),
-        };
 
-        if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
-            print_pass(&pass)?;
+            // Leftover files only cost space, whereas exiting would leave new writes without a
+            // backup.
+            print_notes(self.retain(&pass, has_new_day).err());
+            if !pass.snapshots.is_empty() || pass.transactions > 0 {
+                print_pass(&pass)?;
+            }
+            if has_new_day || (is_first && checkpoint.is_some()) {
+                self.print_oldest_time();
+            }
+            std::thread::sleep(interval);
         }
-        if is_once {
-            return purge_result.map(|()| 0);
+    }
+
+    /// Reports the success of a continuous backup. Returns whether it has verified a new daily state.
+    fn checkpoint(&mut self) -> bool {
+        if self.backup.check_fresh(point_in_time::now_ms()).is_err() {
+            return false;
         }
 
-        // Leftover files only cost space, whereas exiting would leave new writes without a backup.
-        if let Err(failure) = purge_result {
+        let is_due = self.is_daily_state_due();
+        if is_due && let Err(failure) = self.verify() {
             eprintln!("{failure}");
+            return false;
         }
-        std::thread::sleep(interval);
+        self.report();
+        is_due
+    }
+
+    fn pass(&mut self) -> Result<backup::Pass, Failure> {
+        let progress = Progress::bytes("Backing up");
+        let retain = self.retention.map(|retention| retention.snapshots);
+        let pass = self.backup.pass_with_progress(retain, &|bytes| progress.add(bytes))?;
+        drop(progress);
+        print_notes(&pass.notes);
+        Ok(pass)
+    }
+
+    fn verify(&mut self) -> Result<(), Failure> {
+        let progress = Progress::bytes("Verifying");
+        let notes = self.backup.verify(&|bytes| progress.add(bytes))?;
+        drop(progress);
+        print_notes(notes);
+        Ok(())
+    }
+
+    fn is_scheduled(&self) -> bool {
+        self.retention.is_some_and(|retention| retention.days > 0)
+    }
+
+    fn is_daily_state_due(&self) -> bool {
+        self.is_scheduled() && self.backup.lacks_daily_state(point_in_time::now_ms())
+    }
+
+    /// Applies the retention. Only a new snapshot or daily state replaces old files, so a run that
+    /// adds nothing deletes nothing.
+    fn retain(&mut self, pass: &backup::Pass, has_new_day: bool) -> Result<(), Failure> {
+        let has_news = has_new_day || !pass.snapshots.is_empty();
+        let Some(retention) = self.retention.filter(|_| has_news) else { return Ok(()) };
+        if has_new_day {
+            self.backup.add_daily_state(point_in_time::now_ms());
+        }
+
+        let mut notes = Vec::new();
+        let purged = self.backup.retain(retention, &mut notes)?;
+        print_notes(notes);
+        purged.check_complete()
+    }
+
+    /// Tells the server of a good backup. A source that is read-only still has that backup.
+    fn report(&self) {
+        if loss::unacknowledged(self.target).is_empty() {
+            let _ = self.backup.report(self.is_scheduled(), point_in_time::now_ms());
+        }
+    }
+
+    fn print_oldest_time(&self) {
+        if let Some(time_ms) = self.backup.oldest_time_ms() {
+            download::print_oldest_time(time_ms);
+        }
+    }
+}
+
+fn print_notes(notes: impl IntoIterator<Item = impl Display>) {
+    for note in notes {
+        eprintln!("{note}");
     }
 }
 
@@ -119,18 +245,14 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
     let local = LocalZone::new();
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
     let point = restore_point(matches, &local)?;
+    check_is_unambiguous(&from.data)?;
     let ignores_digests = matches.get_flag("ignore-digests");
     let progress = Progress::bytes("Restoring");
     let add = |bytes| progress.add(bytes);
     let mut restored = restore::build_with_progress(&from, point, ignores_digests, &local, &add)?;
     drop(progress);
 
-    for note in &restored.notes {
-        eprintln!("{note}");
-    }
-    restored.check_complete().map_err(|failure| {
-        Failure::unexpected(format!("{failure}. To accept the loss, pass that zxid with --to-zxid"))
-    })?;
+    print_notes(&restored.notes);
     if !ignores_digests {
         restored.check_unverified_digests()?;
     }
@@ -154,6 +276,38 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
         write_restored(matches, &mut restored, &target)?;
     }
     Ok(0)
+}
+
+/// Refuses a backup with an unacknowledged loss. Zxids and times may occur in both of its states.
+fn check_is_unambiguous(backup: &Path) -> Result<(), Failure> {
+    let kept = loss::unacknowledged(backup);
+    if kept.is_empty() {
+        return Ok(());
+    }
+
+    // Each offered command is the user's own, with another `--from`.
+    let mut others = String::new();
+    let mut arguments = std::env::args_os().skip_while(|argument| argument != "restore").skip(1);
+    while let Some(argument) = arguments.next() {
+        let argument = argument.to_string_lossy();
+        if argument == "--from" {
+            arguments.next();
+        } else if !argument.starts_with("--from=") {
+            others += &format!(" {}", loss::shell_word(&argument));
+        }
+    }
+
+    let mut message = format!(
+        "{} has unrelated states, because its server has lost its data or was replaced. Choose one:",
+        backup.display()
+    );
+    let choices = kept.into_iter().map(|path| ("before", path));
+    for (side, path) in choices.chain([("after", loss::newest_state(backup))]) {
+        let path = loss::shell_word(&path.to_string_lossy());
+        message +=
+            &format!("\nThe state {side} the loss:\n  oxkeeper restore --from {path}{others}");
+    }
+    Err(Failure::unexpected(message))
 }
 
 fn restore_point(matches: &ArgMatches, local: &LocalZone) -> Result<restore::Point, Failure> {
@@ -197,9 +351,8 @@ fn write_restored(
     let written = restore::write(restored, target, allowed)?;
     drop(progress);
 
-    for note in &restored.notes {
-        eprintln!("{note}");
-    }
+    print_notes(&restored.notes);
+    print_notes(restore::owner_warning(&written, target));
     if expires_sessions && session_count > 0 {
         say!(
             "Expired {session_count} sessions, and removed their ephemeral znodes; the digest is now {:#x}",

@@ -4,8 +4,8 @@
 //! while `--before` takes the newest earlier one and warns that changes may be missing.
 
 use super::{bound, export};
+use crate::download::second_of;
 use clap::ArgMatches;
-use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_datadir::archive::{self, Entry, Exempt};
@@ -105,6 +105,16 @@ impl Downloads {
         let file = self.select(self.bound(matches, "at")?, before)?;
         let display_path = file.path.display();
         let verified = file.verified.clone().map_or_else(|| Verified::load(&file.path), Ok)?;
+        let doubt = match &verified.inconsistency {
+            Some(evidence) => Some(format!("The snapshot is fuzzy ({evidence})")),
+            None => verified.is_unverified.then(SnapshotFile::unverified_note),
+        };
+        if let Some(doubt) = doubt.as_ref().filter(|_| !matches.get_flag("ignore-digests")) {
+            return Err(Failure::unexpected(format!(
+                "{display_path}: {doubt}. To accept inconsistent znodes, add --ignore-digests"
+            )));
+        }
+
         let exported_state = History::of_snapshot(&file.path, verified.zxid, Budget::UNLIMITED)
             .export(root, Point::End)
             .map_err(|error| self.refusal(&format!("{display_path}: {error}")))?;
@@ -116,17 +126,10 @@ impl Downloads {
             ),
             None => format!("Read {display_path}."),
         }];
-        warnings.extend(verified.inconsistency.map(|evidence| {
-            format!("The snapshot is fuzzy ({evidence}), so the znodes may be inconsistent.")
-        }));
-        warnings.extend(verified.is_unverified.then(|| SnapshotFile::unverified_note() + "."));
-
-        export::print(
-            matches,
-            root,
-            &exported_state,
-            warnings.into_iter().chain(self.warning.clone()),
-        )
+        let is_doubtful = doubt.is_some();
+        warnings.extend(doubt.map(|doubt| format!("{doubt}, so the znodes may be inconsistent.")));
+        warnings.extend(self.warning.clone());
+        export::print(matches, root, &exported_state, is_doubtful, warnings)
     }
 
     fn bound(&self, matches: &ArgMatches, option: &str) -> Result<Option<Bound>, Failure> {
@@ -167,9 +170,4 @@ impl Downloads {
         }
         Failure::unexpected(message)
     }
-}
-
-fn second_of(entry: &Entry) -> Option<i64> {
-    let time = DateTime::strptime(archive::TIME_FORMAT, &entry.time).ok()?;
-    Some(Offset::UTC.to_timestamp(time).ok()?.as_second())
 }

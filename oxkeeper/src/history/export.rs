@@ -10,10 +10,12 @@ use oxkeeper_history::{Data, Export, Kind};
 use std::io::Write as _;
 
 /// Writes the znodes to standard output, and a summary and the warnings to standard error.
+/// `is_doubtful` says that the user has overridden a check of the digests.
 pub(super) fn print(
     matches: &ArgMatches,
     root: &str,
     exported_state: &Export,
+    is_doubtful: bool,
     warnings: impl IntoIterator<Item = String>,
 ) -> Result<(), Failure> {
     let is_only = matches.get_flag("only");
@@ -51,7 +53,7 @@ pub(super) fn print(
     }
 
     // A state that follows a missing log may lack znodes.
-    let is_complete = !is_only && exported_state.inconsistent_zxid.is_none();
+    let is_complete = !is_only && !is_doubtful && exported_state.inconsistent_zxid.is_none();
     writeln!(out, "{}", export::Trailer { is_complete, ..Default::default() }.line(count))?;
     out.flush()?;
     oxkeeper_cli::sync_stdout()?;

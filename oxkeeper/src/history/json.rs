@@ -139,7 +139,7 @@ impl<W: Write> Printer for JsonLines<'_, W> {
 
 fn gap_object(gap: &Gap) -> Value {
     let cause = match gap.cause {
-        Cause::Missing => "missing",
+        Cause::Missing | Cause::Truncated(_) | Cause::EndUnknown => "missing",
         Cause::Purged(_) => "purged",
         Cause::Corrupt { .. } => "damaged",
         Cause::Fork(_) => "fork",

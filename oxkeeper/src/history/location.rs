@@ -59,7 +59,7 @@ impl Location {
     /// snapshot, which leaves such a label.
     pub(super) fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
         match &self.source.aside {
-            Some(label) if !history.aside_labels().any(|known| known == label) => {
+            Some(label) if !history.aside_labels().any(|known| known == *label) => {
                 Err(no_such_label(label))
             }
             _ => Ok(()),
@@ -96,8 +96,9 @@ impl Location {
             ));
         }
 
-        let labels =
-            history.aside_labels().filter(|label| self.source.aside.as_deref() != Some(label));
+        let labels = history
+            .aside_labels()
+            .filter(|label| self.source.aside.as_deref() != Some(label.as_str()));
         let options = labels.map(|label| format!("--aside {label}"));
         let backups = earlier::directories(&self.directories.data).into_iter();
         let options = options.chain(backups.map(|path| format!("--from {}", path.display())));

@@ -33,7 +33,7 @@ impl Report {
         }
     }
 
-    pub(crate) fn add(&mut self, findings: Vec<Finding>) {
+    pub(crate) fn add(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
             match finding {
                 Finding::Passed(message) => self.ok(&message),

@@ -6,6 +6,7 @@ use super::split_brain::Conflict;
 use super::table;
 use super::voters::{FaultTolerance, Standing, Voters};
 use crate::ensemble::electorate;
+use oxkeeper_base::duration;
 use oxkeeper_cli::servers::health::{self, Health};
 use oxkeeper_cli::servers::srvr::Srvr;
 use serde_json::{Value, json};
@@ -124,6 +125,10 @@ impl Report {
             say!("{line}");
         }
 
+        if let Some(line) = self.backup_line() {
+            say!("{line}");
+        }
+
         for (finding, text) in
             health::lines(findings.iter().map(|(server, finding)| (*server, finding)))
         {
@@ -138,6 +143,16 @@ impl Report {
         for warning in &self.warnings {
             say!("warning: {warning}");
         }
+    }
+
+    /// Describes the newest good backup of any server, if there is one.
+    fn backup_line(&self) -> Option<String> {
+        let ages = self.named_servers().filter_map(|(name, server)| {
+            let health = server.health()?;
+            Some((health.now_ms.saturating_sub(health.backups?.last_ms).max(0), name))
+        });
+        let (age_ms, name) = ages.min()?;
+        Some(format!("last backup: {} ago, of {name}", duration::coarse(age_ms.unsigned_abs())))
     }
 
     /// Returns a line for each voter whose quorum certificate is rejected, and one for those that

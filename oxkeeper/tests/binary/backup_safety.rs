@@ -4,6 +4,8 @@ use crate::network_backup::Sandbox;
 use oxkeeper_datadir::snapshot;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, ZooKeeper};
+use oxkeeper_store::RealDisk;
+use oxkeeper_store::stamps::Stamp;
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok, wait_until};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -141,4 +143,52 @@ fn continuous_backup_waits_for_the_repair_of_a_log() {
     wait_until("the wait", || has_said("Waiting for the server to repair"));
     fs::rename(&copy, &log).unwrap();
     wait_until("the backup", || has_said("2 transactions"));
+}
+
+#[test]
+fn the_backup_of_a_member_that_has_not_served_for_an_hour_is_stale() {
+    let sandbox = Sandbox::new();
+    write_data(&sandbox, "data", "");
+    let files = sandbox.path("data/version-2");
+    let backup = "backup --from data --to backup --once";
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+
+    Stamp::Served.write(&RealDisk, &files, now_ms - 7_200_000).unwrap();
+    sandbox.expect(backup, 3, "has not served for 2 h");
+    sandbox.expect("restore --from backup --check", 0, "zxid 0x2");
+    assert_eq!(Stamp::Backup.read(&RealDisk, &files), None);
+
+    // ZooKeeper has accepted an epoch since.
+    fs::write(files.join("acceptedEpoch"), "7").unwrap();
+    sandbox.expect(backup, 0, "oldest restorable time");
+    assert!(Stamp::Backup.read(&RealDisk, &files) >= Some(now_ms));
+
+    fs::remove_file(files.join("acceptedEpoch")).unwrap();
+    Stamp::Served.write(&RealDisk, &files, now_ms).unwrap();
+    sandbox.expect(backup, 0, "0 transactions");
+}
+
+#[test]
+fn a_continuous_backup_reports_a_loss_and_keeps_copying() {
+    let sandbox = Sandbox::new();
+    write_data(&sandbox, "data", "");
+    sandbox.expect("backup --from data --to backup --once", 0, "2 transactions");
+    fs::remove_dir_all(sandbox.path("data")).unwrap();
+    write_data(&sandbox, "data", "");
+
+    let output = File::create(sandbox.path("output")).unwrap();
+    let mut command = sandbox.command("backup --from data --to backup --interval 10");
+    command.stdout(output.try_clone().unwrap()).stderr(output);
+    let _backup = ChildGuard::spawn(&mut command);
+    let has_said = |text| fs::read_to_string(sandbox.path("output")).unwrap().contains(text);
+    let acknowledge = "backup --to backup --acknowledge earlier-1";
+    wait_until("the report", || has_said(acknowledge) && has_said("2 transactions"));
+
+    for state in ["earlier-1", "version-2"] {
+        let restore = format!("restore --from backup/{state} --check");
+        sandbox.expect("restore --from=backup --check", 1, &restore);
+        sandbox.expect(&restore, 0, "zxid 0x2");
+    }
+    sandbox.expect(acknowledge, 0, "Acknowledged");
+    sandbox.expect("restore --from backup --check", 0, "zxid 0x2");
 }

@@ -73,6 +73,37 @@ fn assert_refused_until_overridden(ensemble: &mut Ensemble, reason: &str) {
 }
 
 #[test]
+fn preflight_gives_the_verdict_of_a_members_start_and_changes_nothing() {
+    let ensemble = ensemble_with_one_write();
+    let files = ensemble.home(1).join("version-2");
+    let preflight = || {
+        let mut command = Command::new(crate::binary());
+        command.args(["preflight", "--offline", "./zoo.cfg"]).current_dir(ensemble.home(1));
+        let output = command.output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    let contents = || -> std::collections::BTreeMap<_, _> {
+        let paths = fs::read_dir(&files).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    };
+
+    let before = contents();
+    let (code, report) = preflight();
+    assert!(code == Some(0) && report.contains("digests match"), "{report}");
+    assert!(contents() == before);
+
+    // The second check runs as if beside a server.
+    fs::write(files.join("currentEpoch"), "").unwrap();
+    let lock = fs::File::open(files.join("oxkeeper.lock")).unwrap();
+    for is_running in [false, true] {
+        let (code, report) = preflight();
+        assert!(code == Some(1) && report.contains("PROBLEM  Invalid epoch"), "{report}");
+        assert_eq!(report.contains("digests were not checked"), is_running, "{report}");
+        lock.lock().unwrap();
+    }
+}
+
+#[test]
 fn a_standalone_server_does_not_start_beside_a_newer_rescue_snapshot() {
     let mut ensemble = ensemble_with_one_write();
     let rescue = ensemble.home(2).join("oxkeeper.rescue.snapshot.4a");

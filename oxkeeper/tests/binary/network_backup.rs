@@ -173,7 +173,8 @@ fn backup_and_restore_of_a_fuzzy_snapshot_need_explicit_flags() {
         let server = mock_admin(&[response("200 OK", &fuzzy)]);
         sandbox.expect(&format!("backup --server {server} --to other {flag}"), code, "is fuzzy");
     }
-    sandbox.expect("history --from other --export /kept", 0, "is fuzzy");
+    sandbox.expect("history --from other --export /kept", 1, "--ignore-digests");
+    sandbox.expect("history --from other --export /kept --ignore-digests", 0, "is fuzzy");
     sandbox.expect("restore --from other --to new", 1, "--ignore-digests");
     sandbox.expect("restore --from other --to new --ignore-digests", 0, "is a fuzzy snapshot");
 }
@@ -205,6 +206,76 @@ fn retention_keeps_the_new_snapshot_and_unrelated_files() {
     let mut left = sandbox.saved();
     assert!(left.remove(0).ends_with("-0x3.snap") && foreign.exists());
     assert_eq!(left, old[1..]);
+}
+
+#[test]
+fn retention_keeps_the_first_download_of_the_last_days() {
+    let sandbox = Sandbox::new();
+    let server = mock_admin(&[response("200 OK", &sandbox.save(""))]);
+    fs::remove_file(sandbox.path("backup").join(&sandbox.saved()[0])).unwrap();
+    let name = |(day, hour)| format!("snapshot-2001010{day}T0{hour}0000Z-0x1.snap");
+    for day in 1..=4 {
+        for hour in 0..4 {
+            fs::write(sandbox.path("backup").join(name((day, hour))), "").unwrap();
+        }
+    }
+
+    let line = format!("backup --server {server} --to backup --retain 3 --retain-days 3");
+    sandbox.expect(&line, 0, "oldest restorable time: 2001-01-0");
+    let left = sandbox.saved();
+    assert_eq!(left[..left.len() - 1], [(3, 0), (4, 0), (4, 2), (4, 3)].map(name));
+}
+
+#[test]
+fn a_download_without_kinship_fails_every_backup_until_it_is_acknowledged() {
+    let sandbox = Sandbox::new();
+    let good = sandbox.save("");
+    let kept = sandbox.saved().remove(0);
+    let (_server, _client, admin) = sandbox.start("wiped", "admin.rateLimiterIntervalInMS=0");
+    let backup = format!("backup --server {admin} --to backup --retain 3");
+
+    let acknowledge = format!("backup --to backup --acknowledge {kept}");
+    for _ in 0..2 {
+        sandbox.expect(&backup, 3, &acknowledge);
+    }
+    for point in ["", "--to-zxid 0x3"] {
+        let offer = format!("oxkeeper restore --from backup/{kept} --check");
+        sandbox.expect(&format!("restore --from backup --check {point}"), 1, &offer);
+    }
+    sandbox.expect("restore --from backup --to wiped --if-empty", 0, "skipped");
+    sandbox.expect("backup --to backup --acknowledge other", 1, "Nothing to acknowledge");
+    sandbox.expect(&format!("{backup} --acknowledge other"), 3, "Saved");
+
+    sandbox.expect(&acknowledge, 0, "Acknowledged");
+    sandbox.expect(&backup, 0, "Saved");
+    sandbox.expect("restore --from backup --check", 0, "zxid 0x1:");
+    assert_eq!(fs::read(sandbox.path("backup").join(kept)).unwrap(), good);
+}
+
+#[test]
+fn only_a_saved_download_sets_the_age_of_the_last_backup() {
+    let sandbox = Sandbox::new();
+    let (server, _client, admin) = sandbox.start("source", "admin.rateLimiterIntervalInMS=0");
+    let get = |path: &str| {
+        let stream = TcpStream::connect(&admin).unwrap();
+        let mut body = Vec::new();
+        let response = oxkeeper_cli::servers::http::get(stream, &admin, path, Some("ip"));
+        response.unwrap().read_to_end(&mut body).unwrap();
+        String::from_utf8_lossy(&body).into_owned()
+    };
+    let ages = || {
+        let metrics = get("/metrics");
+        ["any", "scheduled"].map(|it| metrics.contains(&format!("age_seconds{{kind=\"{it}\"")))
+    };
+
+    get("/commands/snapshot?persist=false");
+    assert_eq!(ages(), [false, false]);
+    let backup = format!("backup --server {admin} --to backup --retain 3");
+    sandbox.expect(&backup, 0, "Saved");
+    assert_eq!(ages(), [true, false]);
+    sandbox.expect(&format!("{backup} --retain-days 7"), 0, "Saved");
+    assert_eq!(ages(), [true, true]);
+    sandbox.expect(&format!("status {}", server.address), 0, "last backup: ");
 }
 
 #[test]

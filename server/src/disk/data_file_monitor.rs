@@ -1,11 +1,13 @@
 //! A background thread that checks the data files and directories, retries a failed snapshot, and
-//! persists the last committed zxid and the durable end of the log. It runs every 10 s, and
-//! whenever the server starts serving. Between these rounds it starts a new leader's snapshot.
+//! persists the last committed zxid and the durable end of the log, and exchanges stamps with
+//! backups. It runs every 10 s, and whenever the server starts serving. Between these rounds it
+//! starts a new leader's snapshot.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
 use crate::disk::last_committed;
 use crate::disk::leader_snapshot::LeaderSnapshot;
 use crate::disk::session_key;
+use crate::disk::stamps::{self, LastServed};
 use crate::disk::write_probe;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -35,6 +37,9 @@ pub(crate) fn run(
     // Whether the previous round postponed recording the last committed zxid.
     let mut is_deferred = false;
     let mut leader_snapshot = LeaderSnapshot::default();
+    let mut last_served = LastServed::load(&dispatcher.services);
+    last_served.record(&dispatcher.services);
+    stamps::read_backups(&dispatcher.services);
 
     loop {
         let is_periodic = match wait(dispatcher, files, requests, &mut leader_snapshot) {
@@ -69,6 +74,8 @@ pub(crate) fn run(
         }
 
         durable_end.record(MAX_UNRECORDED_BYTES);
+        last_served.record(&dispatcher.services);
+        stamps::read_backups(&dispatcher.services);
         writes.record(DiskWrite::Probe, &write_probe::run(&dispatcher.services));
         writes.set_writing_since(None);
     }

@@ -4,7 +4,7 @@
 //! locking again, so a second server or a restore can never take the lock in between.
 
 use crate::system::locks::unpoisoned;
-use oxkeeper_store::disk::{Entry, Identity, Lock, OpenMode};
+use oxkeeper_store::disk::{DryRunDisk, Entry, Identity, Lock, OpenMode};
 use oxkeeper_store::{Disk, DiskRef, FileRef, RealDisk};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
@@ -27,6 +27,11 @@ impl LockingDisk {
     pub(crate) fn new(inherited: &[Arc<File>]) -> Arc<Self> {
         let locks = Mutex::new(inherited.iter().map(Arc::downgrade).collect());
         Arc::new(Self { disk: RealDisk::shared(), locks })
+    }
+
+    /// Returns a disk that changes and locks nothing.
+    pub(crate) fn dry_run() -> Arc<Self> {
+        Arc::new(Self { disk: Arc::new(DryRunDisk::default()), locks: Mutex::default() })
     }
 
     /// Returns the files whose locks are held.
@@ -53,6 +58,10 @@ impl LockingDisk {
 
 impl Disk for LockingDisk {
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
+        if !self.is_real() {
+            return self.disk.lock(path);
+        }
+
         // If locking fails, try again through `RealDisk`, which interprets the error, so that the
         // caller gets the same result as without this wrapper.
         self.find_or_lock(path).map(|file| Some(Lock::new(file))).or_else(|_| self.disk.lock(path))
@@ -67,7 +76,7 @@ impl Disk for LockingDisk {
     }
 
     fn is_real(&self) -> bool {
-        true
+        self.disk.is_real()
     }
 
     fn identity(&self, path: &Path) -> io::Result<Identity> {

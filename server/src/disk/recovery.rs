@@ -12,13 +12,14 @@ use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::writer::{ReplayStats, estimate_snapshot_bytes};
 use oxkeeper_ledger::{
-    MismatchLog, ReplayOutcome, ReplayTarget, StandaloneMismatch, accept_known_mismatch,
+    MismatchLog, ReplayOutcome, ReplayTarget, ReplayedDigests, StandaloneMismatch,
+    accept_known_mismatch,
 };
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::store::check_no_log_writer;
-use oxkeeper_store::{Corrupt, DiskRef, LogHandoff, Opened, Store};
+use oxkeeper_store::{Corrupt, Disk, DiskRef, LogHandoff, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree};
 use oxkeeper_zab::Tail;
 use std::fs::File;
@@ -50,6 +51,8 @@ pub(crate) struct Recovered {
     pub loaded: LoadedSnapshot,
     /// The transactions that were replayed on top of that snapshot.
     pub replayed: ReplayStats,
+    /// What their digests have shown.
+    pub digests: ReplayedDigests,
     /// The digest mismatch that a standalone server has to report.
     pub mismatch: Option<StandaloneMismatch>,
     /// After a reload, the transactions that the previous binary had logged but not yet applied.
@@ -119,8 +122,22 @@ pub(crate) fn recover_after_reload(
     applied: Option<Milestone>,
     logs: &LogHandoff,
 ) -> Result<Recovered, Failure> {
+    recover_on(LockingDisk::new(locks), config, metrics, now, applied, logs)
+}
+
+/// Recovers the tree from `disk`, which is a dry run for `preflight`.
+///
+/// # Errors
+/// As [`recover`].
+pub(crate) fn recover_on(
+    disk: Arc<LockingDisk>,
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+    applied: Option<Milestone>,
+    logs: &LogHandoff,
+) -> Result<Recovered, Failure> {
     let started = Instant::now();
-    let disk = LockingDisk::new(locks);
     let opened = oxkeeper_ledger::open_after_reload(
         &(disk.clone() as DiskRef),
         &config.directories(),
@@ -171,8 +188,8 @@ pub(crate) fn recover_after_reload(
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so a database that has
     // none gets one before its next transaction (`snapshot-before-log`). No transaction records the
     // deletion of the orphans, so only a snapshot makes it durable
-    // (`snapshot-after-unlogged-delete`).
-    if needs_first_snapshot || !orphaned.is_empty() {
+    // (`snapshot-after-unlogged-delete`). A dry run would hold that snapshot in memory.
+    if needs_first_snapshot || (!orphaned.is_empty() && recovered.disk.is_real()) {
         write_startup_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::with_context("cannot write the initial snapshot"))?;
     }
@@ -222,7 +239,7 @@ fn load(
         replayed.bytes += payload.len() as u64;
     };
     let target = applied.map(|at| ReplayTarget { at, may_have_tail: config.ensemble.is_some() });
-    let ReplayOutcome { digests_match, tail, digests } =
+    let ReplayOutcome { digests_match, tail, mut digests } =
         oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, target, count, report)
             .map_err(|failure| Failure::unexpected(failure.reason))?;
     let is_accepted = config.ensemble.is_some()
@@ -252,6 +269,9 @@ fn load(
         }
     };
 
+    // The digests within a fuzzy snapshot were not compared.
+    digests.last_match.take_if(|zxid| Some(*zxid) < snapshot_digest.map(|digest| digest.zxid));
+
     // As in ZooKeeper, a server that starts with an empty database does not record these metrics.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
@@ -263,6 +283,7 @@ fn load(
         snapshot_zxid,
         loaded,
         replayed,
+        digests,
         mismatch,
         tail,
         disk,

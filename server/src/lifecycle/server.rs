@@ -4,6 +4,7 @@
 //! ([`super::reload`]), the first two also adopt the inherited connections. A snapshot restore
 //! repeats the cycle within the same process.
 
+pub(crate) mod dry_run;
 mod open;
 mod start;
 

@@ -8,6 +8,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::status::Status;
 use crate::operator::limits::{self, Audience};
+use crate::system::locks::unpoisoned;
 use crate::tls;
 use log::{info, warn};
 use oxkeeper_admin_api::health::Unlisted;
@@ -120,6 +121,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         wanted_voters,
         sessions,
         unlisted,
+        backups: *unpoisoned(observations.backups.lock()),
         quorum_certificate_error: config.ensemble.as_ref().and_then(tls::quorum_certificate_error),
         ..health
     }

@@ -243,7 +243,7 @@ impl ProvenLoss {
             self.reason()
         );
         match self {
-            Self::Rescued { snapshot, .. } => snapshot.give_up().map_err(|error| Corrupt {
+            Self::Rescued { snapshot, .. } => snapshot.give_up(store).map_err(|error| Corrupt {
                 reason: format!("Cannot rename {}: {error}.", snapshot.path.display()),
                 remedy: "Move it to another directory, keep it, and restart.".to_owned(),
             }),

@@ -1,5 +1,6 @@
 //! The formats of the data files: encoding, parsing and checksums.
 
+pub mod backup_record;
 pub(crate) mod clean_marker;
 pub mod epoch_record;
 pub mod log;

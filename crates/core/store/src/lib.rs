@@ -8,10 +8,11 @@
 //!
 //! 1. [`names`] and [`disk`]: file names, the file system and the data directories.
 //! 2. [`mod@format`]: the file formats.
-//! 3. [`txn_log`], [`snapshot`], [`session_log`] and [`session_key`]: reading and writing those
-//!    files.
-//! 4. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
-//! 5. [`store`]: the open directories of a running server, with purge, truncation and repair.
+//! 3. [`txn_log`], [`snapshot`], [`session_log`], [`session_key`] and [`stamps`]: reading and
+//!    writing those files.
+//! 4. [`walk`]: the records and gaps of a history, for startup and all tools.
+//! 5. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
+//! 6. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
 #![forbid(unsafe_code)]
 
@@ -22,8 +23,10 @@ pub mod recovery;
 pub mod session_key;
 pub mod session_log;
 pub mod snapshot;
+pub mod stamps;
 pub mod store;
 pub mod txn_log;
+pub mod walk;
 
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};

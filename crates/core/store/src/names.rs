@@ -25,6 +25,8 @@ pub const RESERVE: &str = "oxkeeper.reserve";
 pub const CLEAN_MARKER: &str = "oxkeeper.clean";
 /// A member's checksummed epochs and last committed zxid ([`crate::recovery::standing`]).
 pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
+/// What a continuous backup must contain ([`crate::format::backup_record`]).
+pub const BACKUP_RECORD: &str = "oxkeeper.backup";
 /// Identifies the log directory that belongs to a data directory ([`crate::txn_log::directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 /// The session log, beside the transaction logs ([`crate::session_log`]).
@@ -148,6 +150,12 @@ pub fn copied_log(name: &str) -> Option<&str> {
 pub fn is_standard_snapshot_name(name: &str) -> bool {
     snapshot_zxid(name)
         .is_some_and(|zxid| name == snapshot_name(zxid, Compression::from_file_name(name)))
+}
+
+/// Splits `oxkeeper.aside.<name>.<label>`. Other names have no label.
+pub fn split_aside_label(name: &str) -> (&str, Option<&str>) {
+    let parts = name.strip_prefix(ASIDE_PREFIX).and_then(|rest| rest.rsplit_once('.'));
+    parts.map_or((name, None), |(name, label)| (name, Some(label)))
 }
 
 /// Returns the index of the first log, in order, that can hold a zxid after `base`.

@@ -2,16 +2,9 @@
 //! explains why the data directory is unusable.
 //!
 //! The selection changes no file. It takes the newest valid snapshot and the logs after it
-//! ([`validate_logs`]). The log must have no hole: within an epoch each counter is the successor of
-//! the previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
-//! loses the rest of a file after a corrupt end marker or length. What Java itself leaves behind is
-//! accepted:
-//!
-//! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
-//!   later epoch (Java leaves torn tails where they are);
-//! - an error record that repeats the last zxid, and records that are repeated byte for byte in a
-//!   later file;
-//! - files without a record at the end, snapshots that are unfinished.
+//! ([`validate_logs`]), in which [`crate::walk`] must find no fault. Java checks none of this, and
+//! silently loses the rest of a file after a corrupt end marker or length. Like Java, recovery
+//! accepts unfinished snapshots.
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 

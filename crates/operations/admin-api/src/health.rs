@@ -25,6 +25,9 @@ pub struct Health {
     /// Omitted by a standalone server, and by Oxkeeper 0.9.0 and older.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unlisted: Option<Unlisted>,
+    /// Omitted if no backup of this server has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<Backups>,
     pub since_ms: i64,
     pub now_ms: i64,
     /// The worst first.
@@ -50,6 +53,15 @@ pub struct Unlisted {
     pub are_admitted: bool,
     /// The ids of its learners that it does not list, and that TLS or SASL has not authenticated.
     pub learners: Vec<i64>,
+}
+
+/// When backups of this server last succeeded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backups {
+    pub last_ms: i64,
+    /// The last one with `--retain-days`.
+    pub scheduled_ms: Option<i64>,
 }
 
 /// Whether the other members accept this one's certificate, as they must in an election.

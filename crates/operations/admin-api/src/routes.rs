@@ -91,13 +91,21 @@ queries! {
     /// For [`Route::Session`].
     SessionQuery { id }
     /// For the command `snapshot`.
-    SnapshotQuery { streaming, persist }
+    SnapshotQuery { streaming, persist, saved }
     /// For [`Route::Disconnect`] and [`Route::EndSession`].
     DisconnectQuery { session, address, now }
     /// For the command `set_trace_mask`.
     TraceMaskQuery { #[serde(rename = "traceMask")] trace_mask }
     /// For [`Route::Who`].
     WhoQuery { path }
+}
+
+impl SnapshotQuery {
+    /// The header of a download whose server wants to know when it is saved. Any other server would
+    /// take that report for a request for another snapshot.
+    pub const REPORT_HEADER: &str = "accepts_saved";
+    /// The value of `saved` for a backup that keeps daily states.
+    pub const SCHEDULED: &str = "scheduled";
 }
 
 /// The response of [`Route::LogLevel`].

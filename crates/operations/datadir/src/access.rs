@@ -5,8 +5,10 @@
 //! private copies.
 
 mod disk;
+mod owner;
 
 pub(crate) use disk::{CopyDisk, Owner};
+pub(crate) use owner::owner_warning;
 
 use oxkeeper_store::{Directories, names};
 use rustix::process::geteuid;
@@ -30,11 +32,11 @@ pub(crate) enum Readers {
 }
 
 impl Readers {
-    /// Returns who may read all snapshots, transaction logs and session logs of a server.
-    pub(crate) fn of_directories(source: &Directories) -> io::Result<Self> {
+    /// Returns who may read all snapshots, transaction logs and session logs in two directories.
+    pub(crate) fn of_files(directories: [&Path; 2]) -> io::Result<Self> {
         let mut readers = Self::Everyone;
-        for directory in [source.snapshots(), source.logs()] {
-            readers = readers.intersect(Self::of_path(&directory)?);
+        for directory in directories {
+            readers = readers.intersect(Self::of_path(directory)?);
             for entry in fs::read_dir(directory)? {
                 let entry = entry?;
                 if !holds_data(&entry.file_name().to_string_lossy()) {

@@ -5,18 +5,20 @@
 //! process is killed, the backup stays usable and the next run resumes it.
 //!
 //! A backup never mixes diverging histories (`backup-follows-one-history`). After a restore or a
-//! log truncation on the server, [`earlier`] moves the previous one to a subdirectory.
+//! log truncation on the server, [`earlier`] moves the previous one to a subdirectory. If
+//! the two have no common past, that is a [loss](crate::loss).
 //!
 //! The *source* is the server's data directories, and the *target* is the backup's `version-2`. A
 //! *pass* is one round of copying whatever is new.
 
-mod chain;
 mod copied_log;
 mod difference;
+mod freshness;
 mod history;
+mod kinship;
 mod logs;
-mod partial_tree;
 mod restorable;
+mod retention;
 mod snapshots;
 mod source;
 mod tail;
@@ -24,17 +26,22 @@ mod target;
 
 pub(crate) use target::check_target;
 
-use crate::access::{CopyDisk, Owner, Readers};
-use crate::purge::{Purged, purge};
-use crate::{Calendar, Failure, OnProgress, earlier};
+use crate::access::{CopyDisk, Owner, Readers, owner_warning};
+use crate::walk::files_of;
+use crate::{Failure, OnProgress, earlier};
 use copied_log::CopiedLog;
 use logs::CorruptLog;
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::atomic_file::write_atomically;
 use oxkeeper_store::disk::{Disk as _, FileRef, OpenMode};
+use oxkeeper_store::format::backup_record::BackupRecord;
 use oxkeeper_store::store::check_no_log_writer;
+use oxkeeper_store::walk::{DataFile, Files};
 use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_log};
 use snapshots::CopiedSnapshot;
-use source::{check_log_directory, has_no_logs, snapshots_without_logs};
+use source::{
+    LogFault, check_log_directory, has_no_logs, is_awaiting_data, snapshots_without_logs,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +73,17 @@ pub struct Backup {
     has_warned_of_loss: bool,
     /// Whether the last pass has failed because the server was replacing a log by its copy.
     has_met_repair: bool,
+    /// What `oxkeeper.backup` is to say, and what it says.
+    record: BackupRecord,
+    written_record: BackupRecord,
+    /// The last zxid that the source knew to be committed before its logs were listed.
+    source_committed: Option<Zxid>,
+    /// The snapshots and logs of the source when it was last found not to have lost its data.
+    kin_files: Option<(Vec<DataFile>, Vec<DataFile>)>,
+    /// Whether the source had no data of its own in the last pass.
+    is_awaiting_data: bool,
+    /// The snapshot and the last zxid that [`Backup::verify`] has accepted.
+    verified: Option<(Zxid, Zxid)>,
     lock: oxkeeper_store::disk::Lock,
 }
 
@@ -78,6 +96,8 @@ pub struct Pass {
     pub snapshots: Vec<String>,
     /// Number of transactions copied in this pass.
     pub transactions: u64,
+    /// Whether the newest state of the source seems to be restorable, without a verification.
+    pub is_complete: bool,
     /// Messages for the operator.
     pub notes: Vec<String>,
 }
@@ -103,7 +123,8 @@ impl Backup {
         check_target(&backup, &target.join(names::LOCK))?;
 
         let create_error = |error: io::Error| Failure::of_file(&target, &error);
-        let copies = CopyDisk { readers: readers_of(&source)?, owner: Owner::Caller };
+        let owner = Owner::of_backup(&source, &backup)?;
+        let copies = CopyDisk { readers: readers_of(&source)?, owner };
         copies.create_directories(&target).map_err(create_error)?;
 
         // ZooKeeper takes no lock. If source and target were swapped, its open log would be moved
@@ -129,7 +150,17 @@ impl Backup {
             }
         }
 
+        let Files { mut record, snapshots, .. } = files_of(&Directories::single(&backup))?;
+        let written_record = record.clone();
+        record.daily.retain(|daily| snapshots.iter().any(|file| file.zxid == daily.snapshot));
+
         Ok(Self {
+            record,
+            written_record,
+            source_committed: None,
+            kin_files: None,
+            is_awaiting_data: false,
+            verified: None,
             disk,
             source,
             backup,
@@ -165,17 +196,50 @@ impl Backup {
         retain: Option<usize>,
         progress: OnProgress<'_>,
     ) -> Result<Pass, Failure> {
-        self.has_met_repair = false;
         let mut pass = Pass::default();
-        pass.notes.extend(self.lock.warning.take());
-        self.load_logs(&mut pass)?;
-        self.check_source(&mut pass)?;
-        self.restrict_access(&mut pass)?;
+        let mut warnings = Vec::from_iter(self.lock.warning.take());
+        self.with_room(retain, &mut warnings, |this| this.copy(retain, &mut pass, progress))?;
+        pass.notes.append(&mut warnings);
+
+        if self.copies.owner == Owner::Directory
+            && let Some(warning) = owner_warning(&self.backup, &self.target)
+        {
+            self.report_once(warning, &mut pass);
+        }
+        Ok(pass)
+    }
+
+    fn copy(
+        &mut self,
+        retain: Option<usize>,
+        pass: &mut Pass,
+        progress: OnProgress<'_>,
+    ) -> Result<(), Failure> {
+        self.has_met_repair = false;
+        self.load_logs(pass)?;
+        let missing_log = match check_log_directory(&self.disk, &self.source)? {
+            Some(LogFault::Repair(failure)) => {
+                self.has_met_repair = true;
+                return Err(failure);
+            }
+            Some(LogFault::Missing(log, failure)) => Some((log, failure)),
+            None => None,
+        };
+        self.check_source(pass)?;
+        self.restrict_access(pass)?;
+
+        // The source's record is read before its logs, which then reach at least that far.
+        let source = files_of(&self.source)?;
+        self.source_committed = source.record.committed;
+        self.is_awaiting_data = is_awaiting_data(&source);
+        if self.is_awaiting_data {
+            return Ok(());
+        }
 
         // Logs come first, since they show whether the snapshots belong to the backup's history.
-        self.copy_logs(retain, &mut pass, progress)?;
+        self.copy_logs(retain, pass, progress)?;
         let counts_before = (self.snapshots.len(), self.corrupt_snapshots.len());
-        self.copy_snapshots(retain, &mut pass, progress)?;
+        self.copy_snapshots(retain, pass, progress)?;
 
         // Copy logs again if the snapshots have changed. A new fuzzy snapshot needs the
         // transactions that were logged while it was written. If a snapshot is corrupt, an older
@@ -183,31 +247,48 @@ impl Backup {
         if !pass.snapshots.is_empty()
             || counts_before != (self.snapshots.len(), self.corrupt_snapshots.len())
         {
-            self.copy_logs(retain, &mut pass, progress)?;
+            self.copy_logs(retain, pass, progress)?;
         }
-        self.copy_session_log(&mut pass);
+        self.copy_session_log(pass);
 
         let newest_snapshot =
             self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
-        pass.through = newest_snapshot.max(self.last_logged());
-        self.warn_if_unrestorable(&mut pass)?;
-        Ok(pass)
+        let copied = newest_snapshot.max(self.last_logged());
+        pass.through = copied;
+        self.warn_if_unrestorable(pass)?;
+
+        // The end includes what the source has lost, so that a restore does not take the rest for
+        // the newest state.
+        let corrupt_logs = self.corrupt_logs.values().map(|log| log.last);
+        let corrupt_snapshots =
+            self.corrupt_snapshots.keys().filter_map(|it| names::snapshot_zxid(it));
+        let known = [copied, source.record.end, missing_log.as_ref().map(|(log, _)| *log)];
+        let end = corrupt_logs.chain(corrupt_snapshots).chain(known.into_iter().flatten()).max();
+        let committed = source.record.committed.max(copied.filter(|_| source.is_standalone));
+        pass.is_complete = pass.through.is_some() && pass.through >= end.max(committed);
+
+        self.record.end = end;
+        self.record.committed = committed;
+        self.record.epoch_starts = source.record.epoch_starts;
+        self.write_record()?;
+        missing_log.map_or(Ok(()), |(_, failure)| Err(failure))
     }
 
-    /// Deletes all but the newest `retain` snapshots of the target, and the logs that only older
-    /// ones need.
-    ///
-    /// # Errors
-    /// The target cannot be read. Files that cannot be deleted are reported in [`Purged`].
-    pub fn retain(&mut self, retain: usize, calendar: &dyn Calendar) -> Result<Purged, Failure> {
-        let target = &self.target;
-        let purged = purge(target, target, retain, calendar, &mut io::sink(), &mut io::sink())?;
+    /// Makes `oxkeeper.backup` agree with `record`. The files that it names are durable by now.
+    fn write_record(&mut self) -> Result<(), Failure> {
+        if self.record != self.written_record || !self.target.join(names::BACKUP_RECORD).exists() {
+            let disk: DiskRef = Arc::new(self.copies);
+            let text = self.record.to_text();
+            write_atomically(&disk, &self.target, names::BACKUP_RECORD, text.as_bytes())
+                .map_err(|error| self.failed(names::BACKUP_RECORD, &error))?;
+            self.written_record = self.record.clone();
+        }
+        Ok(())
+    }
 
-        let disk = &self.disk;
-        let exists = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
-        self.logs.retain(|zxid, _| exists(&names::log_name(*zxid)));
-        self.snapshots.retain(|name, _| exists(name));
-        Ok(purged)
+    /// Lists the files of the target.
+    fn files(&self) -> Result<Files, Failure> {
+        files_of(&Directories::single(&self.backup))
     }
 
     /// Returns whether the source has an unfinished repair of a log, or has lost its snapshot
@@ -237,14 +318,9 @@ impl Backup {
         )))
     }
 
-    /// Checks that the logs are still in the configured directory. A new server has no logs to
-    /// check, and a disk can go away or a configuration change while the backup runs.
+    /// Checks that a ZooKeeper server's logs are in the configured directory. A new server has no
+    /// logs to check, and its configuration can change while the backup runs.
     fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
-        if let Some(repair) = check_log_directory(&self.disk, &self.source)? {
-            self.has_met_repair = true;
-            return Err(repair);
-        }
-
         // ZooKeeper keeps no record of its dataLogDir, so several snapshots without any log are the
         // only sign that the logs are elsewhere. Two are not enough here: a new member that has
         // logged nothing may have its initial snapshot and one from its leader.
@@ -355,7 +431,8 @@ fn check_is_data_directory(disk: &DiskRef, source: &Directories) -> Result<(), F
 }
 
 fn readers_of(source: &Directories) -> Result<Readers, Failure> {
-    Readers::of_directories(source).map_err(|error| Failure::of_file(&source.data, &error))
+    Readers::of_files([&source.snapshots(), &source.logs()])
+        .map_err(|error| Failure::of_file(&source.data, &error))
 }
 
 /// The size and mtime of a file.
@@ -378,20 +455,6 @@ mod tests {
     use std::fs::File;
     use std::io::Write as _;
     use std::os::unix::fs::FileExt as _;
-
-    struct NoCalendar;
-
-    impl Calendar for NoCalendar {
-        fn date(&self, _: i64) -> String {
-            String::new()
-        }
-        fn short_date_long_time(&self, _: i64) -> String {
-            String::new()
-        }
-        fn medium(&self, _: i64) -> String {
-            String::new()
-        }
-    }
 
     /// Writes a data directory with a snapshot at each zxid, and after each a log with one
     /// transaction.
@@ -444,7 +507,7 @@ mod tests {
 
         let first = backup.pass(Some(3)).unwrap();
         assert_eq!(first.snapshots, ["snapshot.50", "snapshot.40", "snapshot.30"]);
-        backup.retain(3, &NoCalendar).unwrap();
+        backup.retain(crate::Retention { snapshots: 3, days: 0 }, &mut Vec::new()).unwrap();
         // The log that begins before the oldest snapshot may continue after it.
         let kept =
             ["log.21", "log.31", "log.41", "log.51", "snapshot.30", "snapshot.40", "snapshot.50"];

@@ -2,8 +2,8 @@
 //! leader has truncated its log. Each is a complete backup of its own, in a directory `earlier-1`,
 //! `earlier-2` and so on.
 
-use crate::Failure;
 use crate::access::CopyDisk;
+use crate::{Failure, loss};
 use oxkeeper_store::disk::Disk as _;
 use oxkeeper_store::names;
 use std::fs::{self, File};
@@ -30,7 +30,7 @@ pub fn directories(backup: &Path) -> Vec<PathBuf> {
 }
 
 /// Moves files from a backup's `version-2` into a new directory, together with copies of those that
-/// both histories need. Returns the directory.
+/// both histories need. Returns the directory. With `is_lost`, it is marked as a [loss].
 ///
 /// # Errors
 /// A file cannot be written. [`finish`] completes an interrupted move.
@@ -39,6 +39,7 @@ pub(crate) fn set_aside(
     backup: &Path,
     copied: &[String],
     moved: &[String],
+    is_lost: bool,
 ) -> Result<PathBuf, Failure> {
     let unfinished = backup.join(UNFINISHED);
     let number = directories(backup).last().map_or(1, |last| number_of(last) + 1);
@@ -61,6 +62,10 @@ pub(crate) fn set_aside(
                 io::copy(&mut File::open(&from)?, &mut copy)?;
                 copy.sync_all()?;
             }
+        }
+
+        if is_lost {
+            disk.create(&unfinished.join(loss::LOST))?;
         }
 
         // The list must be durable before the directory gets its name, so that `finish` can

@@ -9,21 +9,43 @@
 mod access;
 pub mod archive;
 pub mod backup;
+mod chain;
 pub mod comparer;
 mod corruption;
 pub mod earlier;
 pub mod formatter;
 pub mod initialize;
 pub mod java_order;
+pub mod loss;
 pub mod purge;
 pub mod restore;
 pub mod snapshot;
 pub mod summary;
 pub mod txn_text;
 pub mod txnlog;
+mod walk;
 
 pub use access::is_world_readable;
 pub use oxkeeper_base::failure::Failure;
+pub use walk::commit_warning;
+
+/// Which old states a backup of either kind keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The number of newest snapshots.
+    pub snapshots: usize,
+    /// The number of latest days that keep their first state.
+    pub days: usize,
+}
+
+/// Returns the warning that a daily state was deleted early.
+fn short_of_space(backup: &std::path::Path, state: &str) -> String {
+    format!(
+        "{} is short of space: deleted the oldest daily state, {state}. Enlarge the volume, or \
+         lower --retain-days",
+        backup.display()
+    )
+}
 
 /// Receives the number of bytes that long work has just read or copied.
 pub type OnProgress<'a> = &'a dyn Fn(u64);

@@ -21,6 +21,20 @@ pub struct Purged {
 }
 
 impl Purged {
+    /// Deletes a file, and returns whether it is gone.
+    pub(crate) fn delete(&mut self, path: &Path) -> bool {
+        match std::fs::remove_file(path) {
+            Ok(()) => self.deleted += 1,
+            // The server's own purge may run at the same time.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => {
+                self.failed.push((path.to_owned(), error));
+                return false;
+            }
+        }
+        true
+    }
+
     /// Checks that every obsolete file was deleted.
     ///
     /// # Errors
@@ -51,8 +65,29 @@ pub fn purge(
 ) -> Result<Purged, Failure> {
     let logs = version_directory(log_directory)?;
     let snapshots = version_directory(snapshot_directory)?;
+    let mut purged = Purged::default();
+    for path in obsolete_files(&logs, &snapshots, retain, err)? {
+        let modified =
+            std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
+        let epoch_ms =
+            modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        writeln!(out, "Removing file: {}\t{}", calendar.medium(epoch_ms), path.display())?;
+        if !purged.delete(&path) {
+            writeln!(err, "Failed to remove {}", path.display())?;
+        }
+    }
+    Ok(purged)
+}
+
+/// Returns the files of two `version-2` directories that [`purge`] deletes, in that order.
+pub(crate) fn obsolete_files(
+    logs: &Path,
+    snapshots: &Path,
+    retain: usize,
+    err: &mut dyn Write,
+) -> Result<Vec<PathBuf>, Failure> {
     let disk = RealDisk::shared();
-    let found = list(&disk, &snapshots, names::snapshot_zxid)?;
+    let found = list(&disk, snapshots, names::snapshot_zxid)?;
 
     let mut oldest_kept = None;
     let mut good = 0;
@@ -75,7 +110,7 @@ pub fn purge(
             )?,
         }
     }
-    let Some(oldest_kept) = oldest_kept else { return Ok(Purged::default()) };
+    let Some(oldest_kept) = oldest_kept else { return Ok(Vec::new()) };
 
     // Snapshots go first, so that an interrupted purge leaves none without the log after it. (Java
     // deletes logs first.)
@@ -85,7 +120,7 @@ pub fn purge(
         .map(|(_, name)| snapshots.join(name))
         .collect();
 
-    let found = list(&disk, &logs, names::log_zxid)?;
+    let found = list(&disk, logs, names::log_zxid)?;
     // The last log that begins at or before the snapshot may contain transactions after it.
     let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
     obsolete.extend(
@@ -94,25 +129,7 @@ pub fn purge(
             .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
             .map(|(_, name)| logs.join(name)),
     );
-
-    let mut purged = Purged::default();
-    for path in obsolete {
-        let modified =
-            std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
-        let epoch_ms =
-            modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-        writeln!(out, "Removing file: {}\t{}", calendar.medium(epoch_ms), path.display())?;
-        match std::fs::remove_file(&path) {
-            Ok(()) => purged.deleted += 1,
-            // The server's own purge may run at the same time.
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => {
-                writeln!(err, "Failed to remove {}", path.display())?;
-                purged.failed.push((path, error));
-            }
-        }
-    }
-    Ok(purged)
+    Ok(obsolete)
 }
 
 /// Returns the directory with the files: this one if it is a `version-2`, or else the `version-2`

@@ -1,6 +1,10 @@
 //! Prints, repairs and truncates transaction logs as Java's TxnLogToolkit does, and verifies them
 //! by stricter rules.
 
+mod gaps;
+
+pub use gaps::gaps_between;
+
 use crate::corruption::inspect_live_log;
 use crate::txn_text::line;
 use crate::{Calendar, Failure};

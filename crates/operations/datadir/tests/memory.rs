@@ -112,7 +112,7 @@ fn back_up_a_large_tree() {
     let once = || {
         let mut backup = Backup::open(source.clone(), &scratch.path().join("backup")).unwrap();
         backup.pass(None).unwrap();
-        backup.verify(&NoCalendar, &|_| {})
+        backup.verify(&|_| {})
     };
 
     let mut tree = Tree::new(TreeOptions::default());

@@ -132,7 +132,7 @@ impl History<'_> {
             let mut index = SessionLogIndex::default();
             let mut horizons = Vec::new();
             for (directory, horizon) in directories {
-                if let Err(error) = index.add_directory(&self.disk, directory) {
+                if let Err(error) = index.add_directory(&self.files.disk, directory) {
                     read_errors.push(format!("{}: {error}", directory.display()));
                 }
                 horizons.resize(index.file_count(), horizon);

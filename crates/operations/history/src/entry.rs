@@ -3,7 +3,7 @@
 pub use oxkeeper_proto::owner::Kind;
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Zxid};
 use oxkeeper_store::session_log::{Client, SessionLogEntry};
-use std::fmt;
+pub use oxkeeper_store::walk::{Cause, Gap, TxnPosition};
 use std::sync::Arc;
 
 /// The memory of an ACL entry without its scheme and id, roughly.
@@ -18,15 +18,6 @@ pub enum Entry {
     Gap(Gap),
     /// An entry of a server's session log for the session in the query.
     SessionLogEntry(SessionLogEntry),
-}
-
-/// A transaction's place in the history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TxnPosition {
-    /// Its zxid.
-    pub zxid: Zxid,
-    /// Milliseconds since 1970, by the clock of the leader that made it.
-    pub time_ms: i64,
 }
 
 /// A change of one znode, or of a session.
@@ -175,72 +166,5 @@ impl Value {
         let acl_bytes: usize =
             entries.map(|entry| ACL_ENTRY_BYTES + entry.scheme.len() + entry.id.len()).sum();
         self.data.bytes().map_or(0, <[u8]>::len) + acl_bytes
-    }
-}
-
-/// A part of the history that the files do not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gap {
-    /// The last zxid before it.
-    pub after: Zxid,
-    /// The first transaction after it; `None` if no log has one.
-    pub before: Option<Zxid>,
-    /// The time of `after`, if a log has that transaction.
-    pub after_ms: Option<i64>,
-    /// The time of `before`.
-    pub before_ms: Option<i64>,
-    /// Why the transactions are missing.
-    pub cause: Cause,
-}
-
-/// See [`Gap::cause`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// No log has the transactions.
-    Missing,
-    /// This log was removed after the directory was listed.
-    Purged(String),
-    /// A log is corrupt.
-    Corrupt {
-        /// Its name.
-        log: String,
-        /// The place and kind of the corruption.
-        reason: String,
-    },
-    /// This log has other transactions under zxids that were used before.
-    Fork(String),
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.before {
-            Some(before) => {
-                write!(f, "Gap in the history between zxid {} and {before}: ", self.after)
-            }
-            None => write!(f, "Gap in the history after zxid {}: ", self.after),
-        }?;
-
-        match &self.cause {
-            Cause::Missing => {
-                f.write_str(
-                    "no transaction log covers this range. The log was purged or removed, or this \
-                     server synced from a leader's snapshot instead",
-                )?;
-                if self.after.epoch() > 0 && self.after_ms.is_some() {
-                    f.write_str(
-                        "; in that case the last transactions before the gap may never have been \
-                         committed",
-                    )?;
-                }
-                Ok(())
-            }
-            Cause::Purged(log) => write!(f, "{log} was purged during the search"),
-            Cause::Corrupt { log, reason } => write!(f, "{log} is corrupt: {reason}"),
-            Cause::Fork(log) => write!(
-                f,
-                "{log} reuses earlier zxids, so the logs have diverged. The following entries come \
-                 from the newer logs"
-            ),
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::entry::Gap;
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::walk::Unreadable;
 use std::io;
 use std::path::PathBuf;
 
@@ -64,6 +65,12 @@ pub enum Error {
     /// The znodes need more than [`Budget::memory_bytes`](crate::Budget::memory_bytes).
     #[error("The selected znodes exceed the memory limit of a history search")]
     TooLarge,
+}
+
+impl From<Unreadable> for Error {
+    fn from(Unreadable(path, error): Unreadable) -> Self {
+        Self::Unreadable(path, error)
+    }
 }
 
 fn why_unreadable(error: &io::Error) -> String {

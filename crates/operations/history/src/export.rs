@@ -35,6 +35,8 @@ pub struct Export {
     pub zxid: Zxid,
     /// The time of that transaction in milliseconds since 1970, if it was read from a log.
     pub time_ms: Option<i64>,
+    /// The transaction that follows, if the state is not the newest.
+    pub next: Option<Zxid>,
     /// The znodes by their paths, so parents come before their children. All have data and ACL.
     pub nodes: BTreeMap<String, Node>,
     /// A transaction that contradicts the znodes before it, for example by deleting one that does
@@ -83,7 +85,7 @@ impl History<'_> {
         if let Some((path, _)) = nodes.iter().find(|(_, node)| node.value.acl.is_none()) {
             return Err(Error::UnknownAcl(path.clone()));
         }
-        Ok(Export { zxid, time_ms, nodes, inconsistent_zxid })
+        Ok(Export { zxid, time_ms, next, nodes, inconsistent_zxid })
     }
 
     /// Finds the last transaction up to a time. All logs are read, since a clock may have stepped
@@ -98,7 +100,7 @@ impl History<'_> {
         // An earlier match, after which the clock had advanced and was then set back.
         let mut ambiguous_zxid = None;
 
-        self.walk(self.base_zxid(), |step| {
+        self.walk(self.files.base_zxid(), |step| {
             match step {
                 Step::Gap(found) if last == Some(found.after) => gap = Some(found),
                 Step::Gap(_) => {}

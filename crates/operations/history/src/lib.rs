@@ -5,7 +5,7 @@
 //! written or locked. Logs and snapshots are streamed, and only the znodes that were asked for are
 //! held. Callers print the results and check permissions.
 //!
-//! `walk` reads the logs in order and finds the gaps. `snapshot` reads a subtree from a snapshot,
+//! `walk` reads the logs through the store, within a budget. `snapshot` reads a subtree from a snapshot,
 //! `subtree` applies transactions to it, and `rebuild` combines the three. `search` and `export`
 //! answer the questions.
 

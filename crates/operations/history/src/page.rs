@@ -45,11 +45,11 @@ impl History<'_> {
         // The entries get half of the memory budget. The other half is for the two subtrees that a
         // search may hold at a time.
         let mut free_bytes = self.budget.memory_bytes / 2;
-        let log_count = self.logs.partition_point(|log| log.zxid <= until).max(1);
+        let log_count = self.files.logs.partition_point(|log| log.zxid <= until).max(1);
 
         for index in (0..log_count).rev() {
             // The search of the first log begins with the gap before it, if there is one.
-            let since = (index > 0).then(|| self.logs[index].zxid);
+            let since = (index > 0).then(|| self.files.logs[index].zxid);
             let free_entries = max_entries.max(1) - page.entries.len();
             let Newest { mut entries, bytes, dropped } =
                 match self.newest(query, since, until, free_entries, free_bytes) {

@@ -1,6 +1,5 @@
 //! Rebuilds the selected znodes as of a zxid, from a snapshot and the transaction logs after it.
 
-use crate::entry::{Cause, Gap};
 use crate::error::Error;
 use crate::files::History;
 use crate::subtree::Subtree;
@@ -35,13 +34,15 @@ impl History<'_> {
     ) -> Result<RebuiltSubtree<'s>, Error> {
         let target = *snapshots.end();
         let mut reasons = Vec::new();
-        for file in self.snapshots.iter().rev().filter(|file| snapshots.contains(&file.zxid)) {
+        for file in self.files.snapshots.iter().rev().filter(|file| snapshots.contains(&file.zxid))
+        {
             let mut subtree = template.empty_like();
-            let coverage = match file.coverage.get() {
+            let known = self.coverages.borrow().get(&file.name).cloned();
+            let coverage = match known {
                 // An earlier read has shown that this snapshot is too new or unreadable. Do not
                 // read it again.
-                Some(Ok(coverage)) if coverage.exact_from > target => Ok(*coverage),
-                Some(Err(reason)) => Err(reason.clone()),
+                Some(Ok(coverage)) if coverage.exact_from > target => Ok(coverage),
+                Some(Err(reason)) => Err(reason),
                 _ => self.read_snapshot(file, &mut subtree)?,
             };
 
@@ -73,19 +74,17 @@ impl History<'_> {
                 file.name
             ));
         }
-        Err(Error::NoSnapshot { oldest: self.snapshots.first().map(|file| file.zxid), reasons })
+        Err(Error::NoSnapshot {
+            oldest: self.files.snapshots.first().map(|file| file.zxid),
+            reasons,
+        })
     }
 
     /// Applies the logged transactions after `rebuilt.zxid`, up to and including `through`.
     fn replay(&self, rebuilt: &mut RebuiltSubtree<'_>, through: Zxid) -> Result<(), Error> {
         self.walk(rebuilt.zxid, |step| match step {
             Step::Gap(_) if rebuilt.zxid == through => Ok(ControlFlow::Break(())),
-            // The newest state was requested, and a snapshot lies beyond the end of the logs. That
-            // is not an error: a backup may have a snapshot, but not yet the logs that make it
-            // usable.
-            Step::Gap(Gap { before: None, cause: Cause::Missing, .. })
-                if through == END_OF_HISTORY =>
-            {
+            Step::Gap(gap) if through == END_OF_HISTORY && self.files.is_unfinished_copy(&gap) => {
                 Ok(ControlFlow::Break(()))
             }
             Step::Gap(gap) => Err(Error::InGap(gap)),

@@ -67,13 +67,13 @@ impl History<'_> {
         // Start with the log that contains `since`. A time can be in any log, because clocks step
         // back.
         let started_count = match query.since {
-            Some(Bound::Zxid(since)) => self.logs.partition_point(|log| log.zxid <= since),
+            Some(Bound::Zxid(since)) => self.files.logs.partition_point(|log| log.zxid <= since),
             Some(Bound::Time(_)) | None => 0,
         };
         let after = if started_count > 0 {
-            Zxid(self.logs[started_count - 1].zxid.0 - 1)
+            Zxid(self.files.logs[started_count - 1].zxid.0 - 1)
         } else {
-            self.base_zxid()
+            self.files.base_zxid()
         };
 
         let keep = match query.detail {

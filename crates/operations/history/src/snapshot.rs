@@ -2,13 +2,14 @@
 
 use crate::entry::{Data, Kind, Value};
 use crate::error::Error;
-use crate::files::{History, Snapshot};
+use crate::files::History;
 use crate::query::Scope;
 use crate::subtree::{Node, Retention, Subtree};
 use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_MASK};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclEntry, Reader, Record as _, SessionId, Zxid, acl, java_string, path};
 use oxkeeper_store::snapshot::SnapshotReader;
+use oxkeeper_store::walk::DataFile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Read as _};
 
@@ -55,7 +56,7 @@ impl History<'_> {
     /// Fills a blank subtree from a snapshot. The inner error says why the file cannot be used.
     pub(crate) fn read_snapshot(
         &self,
-        file: &Snapshot,
+        file: &DataFile,
         subtree: &mut Subtree<'_>,
     ) -> Result<Result<Coverage, String>, Error> {
         let found = match self.read_nodes(file, subtree) {
@@ -67,13 +68,13 @@ impl History<'_> {
                 _ => format!("{} cannot be read: {error}", file.name),
             }),
         };
-        file.coverage.get_or_init(|| found.clone());
+        self.coverages.borrow_mut().insert(file.name.clone(), found.clone());
         Ok(found)
     }
 
     /// Returns what a snapshot contains; `None` if it cannot be read.
-    pub(crate) fn coverage_of(&self, file: &Snapshot) -> Result<Option<Coverage>, Error> {
-        if let Some(known) = file.coverage.get() {
+    pub(crate) fn coverage_of(&self, file: &DataFile) -> Result<Option<Coverage>, Error> {
+        if let Some(known) = self.coverages.borrow().get(&file.name) {
             return Ok(known.clone().ok());
         }
         // No valid path contains a NUL, so this scope selects no znode.
@@ -88,7 +89,7 @@ impl History<'_> {
     /// # Errors
     /// The budget is spent.
     pub fn last_snapshot_with(&self, session: SessionId) -> Result<Option<Zxid>, Error> {
-        for file in self.snapshots.iter().rev() {
+        for file in self.files.snapshots.iter().rev() {
             let mut has_session = false;
             let read = |mut body: Body<'_>| body.sessions(|id| has_session |= id == session.0);
             match self.body(file).and_then(read) {
@@ -100,13 +101,13 @@ impl History<'_> {
         Ok(None)
     }
 
-    fn body(&self, file: &Snapshot) -> Result<Body<'_>, Failure> {
+    fn body(&self, file: &DataFile) -> Result<Body<'_>, Failure> {
         self.charge_file_open()?;
-        let reader = SnapshotReader::open(&self.disk, &self.source.snapshots.join(&file.name))?;
+        let reader = SnapshotReader::open(&self.files.disk, &self.files.snapshot_path(file))?;
         Ok(Body { history: self, reader })
     }
 
-    fn read_nodes(&self, file: &Snapshot, subtree: &mut Subtree<'_>) -> Result<Coverage, Failure> {
+    fn read_nodes(&self, file: &DataFile, subtree: &mut Subtree<'_>) -> Result<Coverage, Failure> {
         let mut body = self.body(file)?;
         // Collect the session ids that look like a TTL, so that their ephemeral znodes are not
         // mistaken for TTL znodes.
@@ -194,7 +195,7 @@ impl History<'_> {
     /// of a fuzzy snapshot may lack an id. Such a znode's ACL stays unknown until the log sets it.
     fn read_acls(
         &self,
-        file: &Snapshot,
+        file: &DataFile,
         paths_by_acl: &BTreeMap<i64, Vec<String>>,
         subtree: &mut Subtree<'_>,
     ) -> Result<(), Failure> {

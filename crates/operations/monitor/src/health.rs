@@ -258,6 +258,8 @@ pub struct Health {
     pub sessions: Option<oxkeeper_admin_api::health::Sessions>,
     /// The learners that this member does not list. The server fills this in.
     pub unlisted: Option<oxkeeper_admin_api::health::Unlisted>,
+    /// When backups last succeeded, if any has. The server fills this in.
+    pub backups: Option<oxkeeper_admin_api::health::Backups>,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
     /// When the checks ran, ms since 1970.
@@ -299,6 +301,7 @@ impl Health {
             quorum_certificate_error: None,
             sessions: None,
             unlisted: None,
+            backups: None,
             since_ms: now_ms,
             now_ms,
             findings: vec![finding],

@@ -42,6 +42,7 @@ pub mod process;
 pub mod resources;
 pub mod sockets;
 pub mod threads;
+pub mod users;
 
 pub use files::is_only_open_handle;
 pub use memory::{

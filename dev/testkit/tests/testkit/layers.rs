@@ -40,6 +40,8 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "snapshot",
             "session_log",
             "session_key",
+            "stamps",
+            "walk",
             "recovery",
             "store",
         ],

@@ -20,7 +20,6 @@ use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
 use oxkeeper_zab::Config;
-use rustix::fs::Access;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -257,8 +256,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
 
     config.check_directories().map_err(|error| error.message)?;
     kerberos_watch::check_reload(config, &check_input["kerberos"])?;
-    check_audit_file(config)?;
-    for finding in preflight::check_startup_security(config) {
+    for finding in preflight::check_startup_files(config) {
         match finding {
             Finding::Failed(failure) => return Err(failure.message),
             Finding::Warning(message) if needs_admin => return Err(message),
@@ -300,23 +298,6 @@ fn check_ports(
         Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &bound_ports),
         None => ports::check_bindable(&wanted, &bound_ports),
     }
-}
-
-/// Checks that the audit log can be opened, without creating it.
-fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
-    if !config.operator.audit {
-        return Ok(());
-    }
-    let Some(file) = config.operator.audit_file.as_deref() else { return Ok(()) };
-
-    // Test the file itself or, if it does not exist yet, its nearest existing ancestor.
-    let existing = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let access = match (existing == file, existing.is_dir()) {
-        (true, true) => Err(rustix::io::Errno::ISDIR),
-        (false, false) => Err(rustix::io::Errno::NOTDIR),
-        _ => rustix::fs::access(existing, Access::WRITE_OK),
-    };
-    access.map_err(|error| format!("cannot open the audit log {}: {error}", file.display()))
 }
 
 #[cfg(test)]

@@ -175,7 +175,7 @@ fn new_core(
 
 /// Creates the Zab peer from the recovered state; `None` when standalone. Also updates `config`
 /// with a proposed reconfiguration found in the tree.
-fn open_peer(
+pub(super) fn open_peer(
     config: &mut ServerConfig,
     store: &Store,
     tree: &Tree,

@@ -8,6 +8,7 @@
 use super::AttachedServer;
 use super::all_data::Admission;
 use log::{info, warn};
+use oxkeeper_admin_api::routes::SnapshotQuery;
 use oxkeeper_ledger::SnapshotStream;
 use oxkeeper_monitor::admin::http::{Content, Response, Stream};
 use oxkeeper_monitor::metrics::Counter;
@@ -67,7 +68,8 @@ pub(super) fn begin(
     let zxid =
         zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))??;
     let body = Content::Stream(Box::new(Body { chunks, ack_sender }));
-    Ok(response(body).with_header("last_zxid", zxid.to_string()))
+    let response = response(body).with_header("last_zxid", zxid.to_string());
+    Ok(response.with_header(SnapshotQuery::REPORT_HEADER, "true".to_owned()))
 }
 
 /// One of [`MAX_DOWNLOADS`]. A shutdown waits until [`AttachedServer`] is dropped, so a download

@@ -3,8 +3,8 @@
 use super::all_data::{Admission, Effect};
 use super::operations::Call;
 use super::{AdminServer, AttachedServer, download, json, refuse_command};
-use crate::disk::restore;
 use crate::disk::snapshots::Need;
+use crate::disk::{restore, stamps};
 use crate::operator::refusal::Refusal;
 use crate::system::locks::unpoisoned;
 use log::warn;
@@ -32,7 +32,8 @@ const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restore
                                      (docs/operate/backup.md)";
 
 impl AdminServer {
-    /// Writes a snapshot to `dataDir`, streams one to the caller, or both.
+    /// Writes a snapshot to `dataDir`, streams one to the caller, or both. With `saved`, it only
+    /// records that the caller has saved a download.
     pub(super) fn snapshot(
         &self,
         attached: &Arc<AttachedServer>,
@@ -53,17 +54,26 @@ impl AdminServer {
             );
         }
 
-        let SnapshotQuery { streaming, persist } = request.parameters();
+        let SnapshotQuery { streaming, persist, saved } = request.parameters();
         let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
 
         // This precedes the rate limit, which a stranger could otherwise use up.
         let call = Call { attached, request, ids };
-        let effect = if streams { Effect::Reveals } else { Effect::Saves };
+        let effect = if streams || saved.is_some() { Effect::Reveals } else { Effect::Saves };
         let admission = match Admission::new(&self.config, &call, AdminCommand::Snapshot, effect) {
             Ok(admission) => admission,
             Err(refusal) => return refuse_command(name, &refusal),
         };
+        if let Some(kind) = saved {
+            return match stamps::record_backup(services, kind == SnapshotQuery::SCHEDULED) {
+                Ok(()) => json(200, responses::success(name, ())),
+                Err(error) => {
+                    let reason = format!("Cannot record the backup in dataDir: {error}");
+                    refuse_command(name, &Refusal::new(500, reason))
+                }
+            };
+        }
         if !unpoisoned(self.snapshot_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return fail_as_zookeeper(name, 429, "Snapshot request was rate limited");

@@ -34,6 +34,8 @@ pub struct Response<R> {
     pub status: u16,
     /// Whether the content type is JSON.
     pub is_json: bool,
+    /// The names of the headers, in lower case.
+    pub header_names: Vec<String>,
     stream: R,
     /// Bytes left in the body or the current chunk; `None` if the body ends with the connection.
     remaining: Option<u64>,
@@ -67,6 +69,7 @@ impl<R: BufRead> Response<R> {
         Ok(Self {
             status: parsed.code.ok_or_else(not_http)?,
             is_json: header("Content-Type").is_some_and(|it| it.starts_with("application/json")),
+            header_names: parsed.headers.iter().map(|it| it.name.to_lowercase()).collect(),
             stream,
             remaining: if is_chunked { Some(0) } else { length },
             has_more_chunks: is_chunked,

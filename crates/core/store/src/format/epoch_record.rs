@@ -217,7 +217,7 @@ impl EpochRecord {
     }
 }
 
-fn parse_milestone(text: &str) -> Option<Milestone> {
+pub(super) fn parse_milestone(text: &str) -> Option<Milestone> {
     let (zxid, mark) = parse_zxid_and_hash(text)?;
     Some(Milestone { zxid, mark: Mark(mark) })
 }
@@ -236,7 +236,7 @@ fn parse_range(text: &str) -> Option<MismatchRange> {
     })
 }
 
-fn parse_zxid(text: &str) -> Option<Zxid> {
+pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
     i64::from_str_radix(text, 16).ok().map(Zxid)
 }
 

@@ -1,20 +1,18 @@
-//! Validates the transaction logs after a snapshot during recovery: their zxids must be in order
-//! and without gaps, and only a torn tail may be ignored.
+//! Startup's policy for the transaction logs after a snapshot: it refuses every fault of the
+//! [walk](crate::walk), and collects what the replay and the running server need.
 
 use super::{Corrupt, OpenError, corrupt};
 use crate::format::clean_marker::ContentHash;
-use crate::format::log::{
-    ERROR_TYPE, FILE_HEADER, LogEnd, Record, Scan, follows, known_record_at, scan_bytes,
-};
-use crate::format::log_bytes::LogBytes as _;
+use crate::format::log::{ERROR_TYPE, Record};
 use crate::names::first_needed_log_index;
 use crate::txn_log::index::{IndexEntry, LogIndex};
-use crate::txn_log::reader::{LogFile, LogWindow};
+use crate::txn_log::reader::LogFile;
+use crate::walk::{DataFile, LogTail, Logs, Step, Unreadable, walk};
 use oxkeeper_proto::lineage::{EpochStarts, Mark};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
-use std::path::PathBuf;
+use std::ops::ControlFlow;
 
 /// `on_progress` is called each time this many bytes of a log have been read.
 const PROGRESS_BYTES: usize = 1 << 20;
@@ -127,213 +125,137 @@ pub(crate) fn validate_logs_with_progress(
     logs: &[LogFile],
     on_progress: &dyn Fn(),
 ) -> Result<History, OpenError> {
-    let mut history = History::default();
-    let mut chain = Chain::after_snapshot(base);
-    let mut first_without_header: Option<&str> = None;
-
-    for (index, file) in logs.iter().enumerate() {
-        let ValidRange { scan, from, end, is_end_marker_missing, content } =
-            validate_log(&mut chain, logs, index, &mut history.notes, on_progress)?;
-        let last = chain.last;
-
-        // A crash can leave a log without records. It is removed later, but the zxid in its name
-        // must still continue the history. Otherwise transactions before it are missing.
-        if scan.first.is_none() && !is_end_marker_missing {
-            history.empty_logs.push(index);
-            if !scan.has_header {
-                first_without_header.get_or_insert(&file.name);
-            }
-            if file.zxid > last && !follows(last, file.zxid) {
-                return Err(corrupt_log(&format!(
-                    "transactions are missing before {}: the earlier files end at zxid {last}",
-                    file.name
-                )));
-            }
-            continue;
-        }
-        if let Some(name) = first_without_header {
-            return Err(corrupt_log(&format!("{name} is empty, though later logs exist")));
-        }
-
-        history.empty_logs.clear();
-        history.tail = Some(Tail {
-            file: index,
-            end,
-            data_end: scan.data_end,
-            is_end_marker_missing,
-            content,
-        });
-        if let Some(from) = from {
-            history.pieces.push(LogSegment { file: index, from, to: end });
-        }
-    }
-
-    history.last = chain.last;
-    history.last_mark = chain.last_mark;
-    history.digest_at_base = chain.digest_at_base;
-    history.epoch_starts = chain.epoch_starts;
-    history.epochs = chain.epochs;
-    history.index_entries = chain.index_entries;
-    Ok(history)
-}
-
-fn corrupt_log(reason: &str) -> OpenError {
-    corrupt(format!("{CORRUPT_LOG}{reason}."), REMEDY_LOG).into()
-}
-
-/// What one log adds to a history.
-struct ValidRange {
-    scan: Scan,
-    /// The offset of the first new record.
-    from: Option<usize>,
-    /// The end offset of the last accepted record, even if that lacks its end marker.
-    end: usize,
-    is_end_marker_missing: bool,
-    content: LogContent,
-}
-
-/// Adds the records of `logs[index]` to a chain, until one of them is rejected.
-struct RecordValidator<'a> {
-    chain: &'a mut Chain,
-    logs: &'a [LogFile],
-    index: usize,
-    /// The offset of the first new record.
-    from: Option<usize>,
-    /// Why the log is rejected as corrupt, once a record or the end of the log has been.
-    rejection: Option<String>,
-    read_error: Option<io::Error>,
-}
-
-impl RecordValidator<'_> {
-    fn accept(&mut self, record: &Record<'_>) {
-        if self.rejection.is_some() || self.read_error.is_some() {
-            return;
-        }
-
-        match self.chain.accept(self.logs, self.index, record) {
-            Ok(Accepted::New) => {
-                self.from.get_or_insert(record.offset);
-            }
-            Ok(Accepted::Duplicate) => {}
-            Ok(Accepted::Rejected(reason)) => self.rejection = Some(reason),
-            Err(error) => self.read_error = Some(error),
-        }
-    }
-}
-
-/// Examines one log, which continues the chain.
-fn validate_log(
-    chain: &mut Chain,
-    logs: &[LogFile],
-    index: usize,
-    notes: &mut Vec<String>,
-    on_progress: &dyn Fn(),
-) -> Result<ValidRange, OpenError> {
-    let file = &logs[index];
-    let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
-
-    let mut records =
-        RecordValidator { chain, logs, index, from: None, rejection: None, read_error: None };
-    let mut bytes = file.bytes();
-    let mut content = LogContent::default();
-    let visit = |record: &Record<'_>| {
-        content.add(file, record);
-        records.accept(record);
-        if record.offset / PROGRESS_BYTES != record.end() / PROGRESS_BYTES {
-            on_progress();
-        }
+    let epoch_starts =
+        if base == Zxid::ZERO { EpochStarts::for_empty_history() } else { EpochStarts::default() };
+    let mut validation = Validation {
+        logs,
+        base,
+        history: History { last: base, epoch_starts, ..History::default() },
+        file: 0,
+        from: None,
+        content: LogContent::default(),
+        highest: Zxid::ZERO,
+        on_progress,
     };
-    let scan = scan_bytes(&mut bytes, visit).map_err(io_error)?;
 
-    let mut end = scan.valid_end;
-    let mut is_end_marker_missing = false;
-    if records.rejection.is_none() {
-        let next_log = logs.get(index + 1).map(|next| next.zxid);
-        match judge_end(&file.name, &scan, records.chain.last, next_log) {
-            EndVerdict::Accept => {}
-            EndVerdict::AcceptWithNote(note) => notes.push(note),
-            EndVerdict::KeepUnmarkedRecord(record_end) => {
-                if let Some(record) = known_record_at(&mut bytes, end).map_err(io_error)? {
-                    // This record cannot be proven durable, because its end marker has yet to be
-                    // written. So only add it to the hash, and leave `proven_end` as it is.
-                    content.hash.add(record.checksum);
-                    records.accept(&record);
-                }
-                end = record_end;
-                is_end_marker_missing = true;
-            }
-            EndVerdict::Reject(reason) => records.rejection = Some(reason),
-        }
-    }
+    let list = logs.iter().map(|log| DataFile { zxid: log.zxid, name: log.name.clone() }).collect();
+    let mut fault = None;
+    let walked = walk(&OpenLogs { logs, list }, 0, base, &mut |step| {
+        validation.add(step).map_break(|reason| fault = Some(reason))
+    });
 
-    if let Some(error) = records.read_error {
-        return Err(io_error(error));
-    }
-    match records.rejection {
-        Some(rejection) => Err(corrupt_log(&rejection)),
-        None => Ok(ValidRange { from: records.from, scan, end, is_end_marker_missing, content }),
+    walked.map_err(|Unreadable(name, error)| OpenError::Io(name, error))?;
+    match fault {
+        Some(reason) => Err(corrupt(format!("{CORRUPT_LOG}{reason}."), REMEDY_LOG).into()),
+        None => Ok(validation.history),
     }
 }
 
-/// What recovery does with the bytes after the last valid record of a log.
-enum EndVerdict {
-    /// There are no such bytes, or they can be ignored silently.
-    Accept,
-    /// The bytes are ignored, and the operator gets this message.
-    AcceptWithNote(String),
-    /// The bytes are a record that lacks only its end marker. The record is part of the history,
-    /// and ends at this offset.
-    KeepUnmarkedRecord(usize),
-    /// The log is corrupt, for this reason.
-    Reject(String),
+/// Logs that are open, and whose length is fixed.
+struct OpenLogs<'a> {
+    logs: &'a [LogFile],
+    list: Vec<DataFile>,
 }
 
-/// Judges the end of a log. `last` is the last zxid so far, and `next_log` the zxid in the name of
-/// the following log.
-fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> EndVerdict {
-    match &scan.end {
-        LogEnd::Clean => EndVerdict::Accept,
-        // ZooKeeper ignores a record without an end marker, and Oxkeeper keeps it. If a server has
-        // run since, the name of the next log shows what it did: the next log begins after the
-        // record if the record was kept, and with the record's zxid if it was ignored.
-        &LogEnd::EndMarkerMissing { zxid, end } => {
-            if next_log.is_none_or(|next| next == zxid.next()) && zxid > last {
-                EndVerdict::KeepUnmarkedRecord(end)
-            } else if next_log.is_none_or(|next| next == last.next()) || zxid <= last {
-                EndVerdict::Accept
-            } else {
-                EndVerdict::Reject(format!(
-                    "the last record of {name} has no end-of-record marker, and the next log does \
-                     not start at a matching zxid"
-                ))
+impl Logs for OpenLogs<'_> {
+    fn list(&self) -> &[DataFile] {
+        &self.list
+    }
+
+    fn open(&self, index: usize) -> io::Result<LogFile> {
+        Ok(self.logs[index].clone())
+    }
+}
+
+/// Builds a [`History`] from the steps of a walk.
+struct Validation<'a> {
+    logs: &'a [LogFile],
+    /// The zxid of the snapshot.
+    base: Zxid,
+    history: History,
+    /// The index of the log that is being read, the offset of its first new record, and its hash.
+    file: usize,
+    from: Option<usize>,
+    content: LogContent,
+    /// The highest zxid of any record so far, including those that the snapshot covers.
+    highest: Zxid,
+    on_progress: &'a dyn Fn(),
+}
+
+impl Validation<'_> {
+    /// Breaks with the reason why the logs are refused.
+    #[inline]
+    fn add(&mut self, step: Step<'_>) -> ControlFlow<String> {
+        match step {
+            Step::Log(file) => {
+                self.file = file;
+                self.from = None;
+                self.content = LogContent::default();
+                self.history.empty_logs.push(file);
+            }
+            Step::Skipped(record) => self.add_any_record(record),
+            Step::Record(_, record) => {
+                self.add_any_record(record);
+                self.add_transaction(record);
+            }
+            Step::End(tail) => self.end_log(tail),
+            Step::Note(note) => self.history.notes.push(note),
+            Step::Fault(reason) => return ControlFlow::Break(reason),
+            // Only a missing sector near the end of the log is a gap without a fault. A power cut
+            // leaves that, and the write was never acknowledged.
+            Step::Gap(_) => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn add_any_record(&mut self, record: &Record<'_>) {
+        let log = &self.logs[self.file];
+        self.content.add(log, record);
+        if record.offset / PROGRESS_BYTES != record.end() / PROGRESS_BYTES {
+            (self.on_progress)();
+        }
+
+        if record.zxid == self.base && record.kind != ERROR_TYPE {
+            let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
+            self.history.digest_at_base = digest
+                .filter(|digest| digest.version == DIGEST_VERSION)
+                .map(|digest| digest.tree_digest as u64);
+        }
+
+        // Index a record that is no duplicate, if it is far enough from its log's previous entry.
+        if record.zxid > self.highest {
+            self.highest = record.zxid;
+            let entries = &mut self.history.index_entries;
+            let previous = entries.last().filter(|entry| entry.log == log.zxid);
+            let offset = record.offset as u64;
+            if LogIndex::is_due(previous.map_or(0, |entry| entry.offset), offset) {
+                entries.push(IndexEntry { log: log.zxid, zxid: record.zxid, offset });
             }
         }
-        LogEnd::Torn { records_follow } => match next_log {
-            None => EndVerdict::AcceptWithNote(format!(
-                "{name} ends with an interrupted write at offset {}, after zxid {last}; ignoring \
-                 the last {} bytes",
-                scan.valid_end,
-                scan.data_end - scan.valid_end
-            )),
-            // ZooKeeper leaves a torn tail in place, and continues in a new log. That is harmless
-            // if the next log continues or overlaps the valid records. If it begins a later epoch,
-            // its zxid cannot show a loss, so no valid record may follow the tear.
-            Some(next) if next <= last || next == last.next() => EndVerdict::Accept,
-            Some(next) if follows(last, next) && !records_follow => EndVerdict::Accept,
-            Some(next) => EndVerdict::Reject(format!(
-                "{name} ends with an interrupted write after zxid {last}, but the next log starts \
-                 at zxid {next}"
-            )),
-        },
-        LogEnd::Corrupt(reason) => match next_log {
-            Some(next) if next == last.next() && scan.has_header => {
-                EndVerdict::AcceptWithNote(format!(
-                    "{name}: {reason}; ignored, because the next log continues from the last valid \
-                     record"
-                ))
-            }
-            _ => EndVerdict::Reject(format!("{name}: {reason}")),
-        },
+    }
+
+    fn add_transaction(&mut self, record: &Record<'_>) {
+        let history = &mut self.history;
+        let zxid = record.zxid;
+        match history.epochs.last_mut() {
+            Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
+            _ => history.epochs.push((zxid, zxid)),
+        }
+
+        history.epoch_starts.note(history.last, zxid, record.payload);
+        history.last_mark = Mark::of(record.payload);
+        history.last = zxid;
+        self.from.get_or_insert(record.offset);
+    }
+
+    fn end_log(&mut self, LogTail { end, data_end, is_end_marker_missing }: LogTail) {
+        let Self { file, mut content, .. } = *self;
+        // A record cannot be proven durable while its end marker has yet to be written.
+        content.proven_end.take_if(|proven| is_end_marker_missing && *proven == end);
+
+        self.history.empty_logs.clear();
+        self.history.tail = Some(Tail { file, end, data_end, is_end_marker_missing, content });
+        self.history.pieces.extend(self.from.map(|from| LogSegment { file, from, to: end }));
     }
 }
 
@@ -393,172 +315,4 @@ pub(super) fn fallback_error(
                   you have neither and accept losing data, remove the snapshot, and follow the \
                   message of the next start.";
     corrupt(reason, remedy).into()
-}
-
-/// The state of the validation: the sequence of consecutive zxids that was accepted so far.
-struct Chain {
-    /// The zxid of the snapshot.
-    base: Zxid,
-    /// The last accepted zxid; `base` until a record is accepted.
-    last: Zxid,
-    /// The highest zxid of any record read so far. Unlike `last`, it also follows the records that
-    /// the snapshot covers, so that these are indexed too.
-    highest: Zxid,
-    /// First and last zxid of each epoch.
-    epochs: Vec<(Zxid, Zxid)>,
-    epoch_starts: EpochStarts,
-    index_entries: Vec<IndexEntry>,
-    last_mark: Mark,
-    digest_at_base: Option<u64>,
-    repeated: Option<RepeatCursor>,
-}
-
-/// The position after the original of the last duplicate record. ZooKeeper repeats records in
-/// order, so the original of the next duplicate is probably here.
-struct RepeatCursor {
-    /// Index of the file.
-    file: usize,
-    bytes: LogWindow,
-    offset: usize,
-}
-
-/// How a record continues the chain.
-enum Accepted {
-    /// It is the next record.
-    New,
-    /// It repeats an earlier record.
-    Duplicate,
-    /// It does not fit, for this reason.
-    Rejected(String),
-}
-
-impl Chain {
-    fn after_snapshot(base: Zxid) -> Self {
-        let epoch_starts = if base == Zxid::ZERO {
-            EpochStarts::for_empty_history()
-        } else {
-            EpochStarts::default()
-        };
-
-        Self {
-            base,
-            last: base,
-            highest: Zxid::ZERO,
-            epochs: Vec::new(),
-            epoch_starts,
-            index_entries: Vec::new(),
-            last_mark: Mark::default(),
-            digest_at_base: None,
-            repeated: None,
-        }
-    }
-
-    fn accept(
-        &mut self,
-        logs: &[LogFile],
-        index: usize,
-        record: &Record<'_>,
-    ) -> io::Result<Accepted> {
-        let name = &logs[index].name;
-        let Record { zxid, offset, .. } = *record;
-        let last = self.last;
-        let rejection = |reason: String| Ok(Accepted::Rejected(reason));
-
-        if offset == FILE_HEADER.len() && zxid != logs[index].zxid {
-            return rejection(format!(
-                "{name} starts at zxid {zxid}, which does not match its name"
-            ));
-        }
-
-        if zxid == self.base && record.kind != ERROR_TYPE {
-            let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
-            self.digest_at_base = digest
-                .filter(|digest| digest.version == DIGEST_VERSION)
-                .map(|digest| digest.tree_digest as u64);
-        }
-        self.index(logs[index].zxid, record);
-
-        if zxid <= last {
-            // An old zxid is harmless if the snapshot covers it, if it is ZooKeeper's error record
-            // for the last zxid, or if an identical record came earlier.
-            let is_known = zxid <= self.base
-                || (zxid == last && record.kind == ERROR_TYPE)
-                || self.is_repeated(logs, index, record)?;
-            return if is_known {
-                Ok(Accepted::Duplicate)
-            } else {
-                rejection(format!(
-                    "zxid out of order in {name} at offset {offset}: {zxid} comes after {last}"
-                ))
-            };
-        }
-        if !follows(last, zxid) {
-            return rejection(format!(
-                "transactions are missing in {name} at offset {offset}: zxid {zxid} comes after \
-                 {last}"
-            ));
-        }
-
-        match self.epochs.last_mut() {
-            Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
-            _ => self.epochs.push((zxid, zxid)),
-        }
-        self.epoch_starts.note(last, zxid, record.payload);
-        self.last_mark = Mark::of(record.payload);
-        self.last = zxid;
-        Ok(Accepted::New)
-    }
-
-    /// Adds a record to the index if it is far enough from the previous entry of its log. Records
-    /// that the snapshot covers are indexed too; duplicates are not.
-    fn index(&mut self, log: Zxid, record: &Record<'_>) {
-        if record.zxid <= self.highest {
-            return;
-        }
-        self.highest = record.zxid;
-
-        let previous = self.index_entries.last().filter(|entry| entry.log == log);
-        let offset = record.offset as u64;
-        if LogIndex::is_due(previous.map_or(0, |entry| entry.offset), offset) {
-            self.index_entries.push(IndexEntry { log, zxid: record.zxid, offset });
-        }
-    }
-
-    /// Returns whether the same record is in these files already. Records are repeated in order, so
-    /// the place after the last one is tried first.
-    fn is_repeated(
-        &mut self,
-        logs: &[LogFile],
-        index: usize,
-        record: &Record<'_>,
-    ) -> io::Result<bool> {
-        let is_same =
-            |earlier: &Record<'_>| earlier.zxid == record.zxid && earlier.payload == record.payload;
-        if let Some(cursor) = self.repeated.as_mut().filter(|cursor| cursor.file < index)
-            && cursor.offset < cursor.bytes.length()
-            && let Some(found) = known_record_at(&mut cursor.bytes, cursor.offset)?.filter(is_same)
-        {
-            cursor.offset = found.end();
-            return Ok(true);
-        }
-
-        // Otherwise scan each log that can hold the original, newest first.
-        for (at, file) in
-            logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid)
-        {
-            let mut found = None;
-            let mut bytes = file.bytes();
-            scan_bytes(&mut bytes, |earlier| {
-                let is_itself = at == index && earlier.offset >= record.offset;
-                if found.is_none() && !is_itself && is_same(earlier) {
-                    found = Some(earlier.end());
-                }
-            })?;
-            if let Some(offset) = found {
-                self.repeated = Some(RepeatCursor { file: at, bytes, offset });
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
 }

@@ -138,7 +138,10 @@ impl SnapshotReader {
     }
 
     /// Verifies the checksums without decoding the body, and calls `on_progress` for each piece.
-    pub(crate) fn verify(self, on_progress: &dyn Fn()) -> io::Result<SnapshotEnd> {
+    ///
+    /// # Errors
+    /// As [`verify`].
+    pub fn verify(self, on_progress: &dyn Fn()) -> io::Result<SnapshotEnd> {
         verify_all(self, &mut || {
             on_progress();
             Ok(())

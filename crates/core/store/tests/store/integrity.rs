@@ -454,7 +454,8 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
         assert_eq!(find_rescue_snapshots(&neighbour), [], "{case}");
         let found = server.store().rescue_snapshots();
         assert_eq!(found, [RescueSnapshot { zxid: LAST, path: expected }], "{case}");
-        found[0].give_up().unwrap();
+        let restarted = tempfile::tempdir().unwrap();
+        found[0].give_up(&open(&restarted)).unwrap();
         assert_eq!(server.store().rescue_snapshots(), [], "{case}");
     }
 }

@@ -1,7 +1,7 @@
 //! Protects snapshots of an archive from retention. The zxid *falls* when a new snapshot has a
 //! lower zxid than an earlier one, which suggests that the ensemble has lost its data. The
 //! snapshots from before the fall are *exempt*: retention never deletes them, since they can
-//! restore that data.
+//! restore that data. So are those from before a [loss](crate::loss).
 //!
 //! Each election raises the ensemble's zxid again, so later runs might not see the fall. The file
 //! `oxkeeper.exempt` therefore records the exempt snapshots, one name per line.
@@ -45,18 +45,21 @@ impl Exempt {
     pub fn warning(&self, entries: &[Entry]) -> Option<String> {
         let last = entries.iter().rfind(|entry| self.contains(entry))?;
         Some(format!(
-            "The zxid fell after {} was saved. If the ensemble lost data then, select that file",
+            "The zxid fell after {} was saved, or the data was replaced. If the ensemble lost data \
+             then, select that file",
             last.name()
         ))
     }
 
     /// Durably exempts the `entries` that were saved before the zxid fell and are not listed yet,
-    /// and returns them. `new` is about to be saved, and has this `digest`.
+    /// and returns them. `new` is about to be saved, and has this `digest`. After a loss of data,
+    /// which `is_lost` says, all of them are exempted.
     pub(super) fn update(
         directory: &Path,
         entries: Vec<Entry>,
         new: &Entry,
         digest: u64,
+        is_lost: bool,
     ) -> Result<Vec<Entry>, Failure> {
         let list = Self::read(directory)?;
         let has_list = list.0.is_some();
@@ -69,7 +72,7 @@ impl Exempt {
             entry.zxid.counter() == 0 && digest_of(&directory.join(entry.name())) == Some(digest)
         };
         let falls = |from: &Entry, to: &Entry| from.zxid > to.zxid && !is_same_state(from);
-        let last_before_new_fall = added.iter().rposition(|entry| falls(entry, new));
+        let last_before_new_fall = added.iter().rposition(|entry| is_lost || falls(entry, new));
         // An archive without a list may contain a fall that was never recorded, so compare the
         // saved files with each other. Do that only once: a clock that was set back puts their
         // names out of order, which would otherwise fail one run after another.
@@ -108,7 +111,9 @@ mod tests {
         fs::write(replacement_path(directory, FILE), exempt.name() + "\n").unwrap();
 
         let new = entry("20270102T000000Z", 10);
-        assert!(Exempt::update(directory, vec![exempt.clone()], &new, 0).unwrap().is_empty());
+        assert!(
+            Exempt::update(directory, vec![exempt.clone()], &new, 0, false).unwrap().is_empty()
+        );
         assert_eq!(fs::read_to_string(directory.join(FILE)).unwrap(), exempt.name() + "\n");
     }
 }

@@ -8,7 +8,8 @@
 use super::difference::{Difference, is_range_equal};
 use super::logs::inspect_source;
 use super::source::gaps;
-use super::{Backup, Pass, size_and_mtime};
+use super::{Backup, Pass, kinship, size_and_mtime};
+use crate::walk::files_of;
 use crate::{Failure, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::OpenMode;
@@ -23,10 +24,17 @@ impl Backup {
         source_logs: &[Zxid],
         pass: &mut Pass,
     ) -> Result<(), Failure> {
-        match self.compare_histories(source_logs, pass)? {
-            History::Same => self.has_warned_of_loss = false,
+        let history = self.compare_histories(source_logs, pass)?;
+        if history.common().is_some() {
+            self.kin_files = None;
+        } else if self.has_lost_data()? {
+            return self.set_history_aside(None, true, pass);
+        }
+
+        match history {
+            History::Same(_) => self.has_warned_of_loss = false,
             History::Absent(common) if !self.has_lost_logs(source_logs)? => {
-                self.set_history_aside(common, pass)?
+                self.set_history_aside(common, false, pass)?
             }
             History::Absent(_) if !std::mem::replace(&mut self.has_warned_of_loss, true) => {
                 pass.notes.push(format!(
@@ -35,9 +43,31 @@ impl Backup {
                 ));
             }
             History::Absent(_) => {}
-            History::Fork(common) => self.set_history_aside(common, pass)?,
+            History::Fork(common) => self.set_history_aside(common, false, pass)?,
         }
         Ok(())
+    }
+
+    /// Returns whether a source without a common log is no kin of the backup. That may take a read
+    /// of both, so it is repeated only after the source's files have changed.
+    fn has_lost_data(&mut self) -> Result<bool, Failure> {
+        let backup = self.files()?;
+        let source = files_of(&self.source)?;
+        let listing = Some((source.snapshots.clone(), source.logs.clone()));
+
+        // The source still has the very snapshot with which the backup ends.
+        let is_contained = backup.snapshots.last().is_some_and(|newest| {
+            self.last_logged() <= Some(newest.zxid)
+                && size_and_mtime(&backup.snapshot_path(newest))
+                    == size_and_mtime(&source.snapshot_path(newest))
+        });
+        if is_contained || self.kin_files == listing {
+            return Ok(false);
+        }
+
+        let is_lost = kinship::has_lost_data(&backup, &source)?;
+        self.kin_files = listing.filter(|_| !is_lost);
+        Ok(is_lost)
     }
 
     /// Compares the history of the source with the backup's.
@@ -77,9 +107,9 @@ impl Backup {
             return Ok(History::Absent(common));
         }
         if is_shared {
-            return Ok(History::Same);
+            return Ok(History::Same(common));
         }
-        let Some(last) = self.last_logged() else { return Ok(History::Same) };
+        let Some(last) = self.last_logged() else { return Ok(History::Same(None)) };
 
         // The source has none of the copied logs. A purge would have kept the log that was open
         // when the oldest snapshot was taken. If the source has no log that old, although the
@@ -93,7 +123,11 @@ impl Backup {
         // apart.
         let seems_to_follow =
             source_logs.first().is_some_and(|first| last >= *first || follows(last, *first));
-        Ok(if was_restored || seems_to_follow { History::Absent(None) } else { History::Same })
+        Ok(if was_restored || seems_to_follow {
+            History::Absent(None)
+        } else {
+            History::Same(None)
+        })
     }
 
     /// Returns the last zxid in the backup's logs.
@@ -189,8 +223,9 @@ impl Backup {
                 if self.is_fork(&difference, &inspection, next_log) {
                     return Ok(CommonPrefix::Through(difference.common));
                 }
+                let is_truncated = next_log.is_some() || self.lacks_committed(&inspection);
                 let truncation =
-                    next_log.map(|_| format!("truncated at offset {}", inspection.valid_end));
+                    is_truncated.then(|| format!("truncated at offset {}", inspection.valid_end));
                 if let Some(reason) = inspection.corruption().or(truncation) {
                     self.report_corrupt_log(&path, &reason, pass);
                 }
@@ -223,14 +258,25 @@ impl Backup {
             // A server truncates between records, so a clean end is a fork. If bytes follow the
             // last valid record, the log may only be torn, and the next log, after a restart,
             // decides.
-            None => source.data_end <= source.valid_end,
+            None => source.data_end <= source.valid_end && !self.lacks_committed(source),
         }
+    }
+
+    /// Returns whether the source's last log ends before a committed transaction, which no leader
+    /// truncates.
+    fn lacks_committed(&self, source: &Inspection) -> bool {
+        self.source_committed > source.last
     }
 
     /// Moves the files with transactions after `common` into a new `earlier-N` directory. The
     /// newest common snapshot, its logs and the session log are copied there, so that the directory
-    /// can be restored by itself.
-    fn set_history_aside(&mut self, common: Option<Zxid>, pass: &mut Pass) -> Result<(), Failure> {
+    /// can be restored by itself. `is_lost` marks it as the last state before a loss of data.
+    fn set_history_aside(
+        &mut self,
+        common: Option<Zxid>,
+        is_lost: bool,
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
         let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
 
@@ -246,9 +292,8 @@ impl Backup {
             let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
             copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
         }
-        let session_logs = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
-        copied
-            .extend(session_logs.filter(|name| self.target.join(name).exists()).map(str::to_owned));
+        let others = [names::OLD_SESSION_LOG, names::SESSIONS, names::BACKUP_RECORD].into_iter();
+        copied.extend(others.filter(|name| self.target.join(name).exists()).map(str::to_owned));
 
         let mut moved: Vec<String> = snapshots
             .iter()
@@ -257,7 +302,7 @@ impl Backup {
             .collect();
         moved.extend(other_logs.iter().map(|(zxid, _)| names::log_name(*zxid)));
 
-        let directory = earlier::set_aside(self.copies, &self.backup, &copied, &moved)?;
+        let directory = earlier::set_aside(self.copies, &self.backup, &copied, &moved, is_lost)?;
         let newest_snapshot = snapshots.iter().map(|(zxid, _)| *zxid).max();
         let last = other_logs
             .iter()
@@ -268,7 +313,7 @@ impl Backup {
         let since =
             common.map_or("from the start".to_owned(), |common| format!("since zxid {common}"));
         pass.notes.push(format!(
-            "The server's history differs from the backup {since}: it was restored, or a new \
+            "The server's history differs from the backup {since}: it was wiped or restored, or a new \
              leader truncated its log. The previous history, up to zxid {last}, is kept in {}",
             directory.display()
         ));
@@ -277,20 +322,33 @@ impl Backup {
             self.logs.remove(&zxid);
         }
         self.snapshots.retain(|name, _| !moved.contains(name));
-        Ok(())
+
+        self.record.end = common;
+        self.record.committed = self.record.committed.min(common);
+        self.record.epoch_starts.cut(common.unwrap_or_default());
+        self.record.daily.retain(|daily| is_common(daily.end));
+        self.record.removed_logs.retain(|log| is_common(*log));
+        self.write_record()
     }
 }
 
 /// How the history of the source relates to the backup's.
 enum History {
-    /// The source continues the backup's history.
-    Same,
+    /// The source continues the backup's history. This is the last transaction in the logs of both.
+    Same(Option<Zxid>),
     /// The source differs after this transaction. With `None`, it has no transaction in common with
     /// the backup.
     Fork(Option<Zxid>),
     /// The source lacks the logs after this transaction, and no purge explains that. This is a
     /// fork, unless the logs were deleted under the running server.
     Absent(Option<Zxid>),
+}
+
+impl History {
+    fn common(&self) -> Option<Zxid> {
+        let (Self::Same(common) | Self::Fork(common) | Self::Absent(common)) = self;
+        *common
+    }
 }
 
 /// What a copied log has in common with the source's.

@@ -76,9 +76,10 @@ impl Backup {
         self.corrupt_logs.retain(|zxid, _| source_logs.contains(zxid));
 
         let first = self.first_needed_log(&source_logs, retain)?;
-        for (index, zxid) in
-            source_logs.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first)
-        {
+        for (index, zxid) in source_logs.iter().enumerate() {
+            if Some(*zxid) < first && !self.logs.contains_key(zxid) {
+                continue;
+            }
             self.copy_log(*zxid, source_logs.get(index + 1).copied(), pass, progress)?;
             self.salvage(*zxid, pass, progress)?;
         }
@@ -100,9 +101,10 @@ impl Backup {
         // The last log that begins at or before the snapshot may contain transactions after it.
         let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
         // The logs in the target must continue without a gap, however long the backup was stopped.
-        Ok(needed.map(|needed| {
-            self.logs.keys().next().map_or(needed, |copied_log| needed.min(*copied_log))
-        }))
+        // Only the gaps after daily states are intended.
+        let copied = self.logs.keys().copied();
+        let first = copied.clone().find(|log| !self.is_daily_log(*log)).or(copied.max());
+        Ok(needed.map(|needed| first.map_or(needed, |first| needed.min(first))))
     }
 
     fn copy_log(

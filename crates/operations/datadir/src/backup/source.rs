@@ -2,19 +2,28 @@
 
 use crate::Failure;
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::format::epoch_record::parse_epoch;
 use oxkeeper_store::store::integrity::Gap;
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
-use oxkeeper_store::{Directories, DiskRef, names};
+use oxkeeper_store::walk::{DataFile, Files};
+use oxkeeper_store::{Directories, DiskRef, names, snapshot};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
-/// Refuses a source whose dataDir records another log directory than the configured one. If the
-/// unfinished repair of a log prevents the check, returns the failure that describes it.
+/// A fault of the source's log directory that is reported by a pass.
+pub(super) enum LogFault {
+    /// The repair of a log is unfinished, so nothing can be copied yet.
+    Repair(Failure),
+    /// The log with this zxid is missing. The others can be copied.
+    Missing(Zxid, Failure),
+}
+
+/// Refuses a source whose dataDir records another log directory than the configured one.
 pub(super) fn check_log_directory(
     disk: &DiskRef,
     source: &Directories,
-) -> Result<Option<Failure>, Failure> {
+) -> Result<Option<LogFault>, Failure> {
     let log_directory = LogDirectory::new(disk, source);
     let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
     if let Some(record) = log_directory.unconfigured_log_directory().map_err(read_error)? {
@@ -28,7 +37,7 @@ pub(super) fn check_log_directory(
 
     let mismatch = match log_directory.check() {
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-            return Ok(Some(read_error(error)));
+            return Ok(Some(LogFault::Repair(read_error(error))));
         }
         checked => checked.map_err(read_error)?,
     };
@@ -37,10 +46,19 @@ pub(super) fn check_log_directory(
         Some(old @ Mismatch::Old { .. }) => {
             Err(Failure::unexpected(old.to_startup_error().to_string()))
         }
-        Some(missing) => Err(Failure::usage(format!(
-            "{missing} Check that the dataLogDir volume is mounted. Pass that directory with \
-             --log-dir, or use --config"
-        ))),
+        Some(missing) => {
+            let failure = Failure::usage(format!(
+                "{missing} Check that the dataLogDir volume is mounted. Pass that directory with \
+                 --log-dir, or use --config"
+            ));
+            let has_logs = !log_directory.logs().map_err(read_error)?.is_empty();
+            match missing {
+                Mismatch::Missing { log, .. } if has_logs => {
+                    Ok(Some(LogFault::Missing(log, failure)))
+                }
+                _ => Err(failure),
+            }
+        }
     }
 }
 
@@ -74,6 +92,23 @@ pub(super) fn snapshots_without_logs(
 
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
     Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
+}
+
+/// Returns whether a source has no data, and has not served like that: it is wiped, or a member
+/// that waits for its leader's. Until then it is unknown whether it continues the backup.
+pub(super) fn is_awaiting_data(source: &Files) -> bool {
+    let has_data = |file: &DataFile| {
+        file.zxid > Zxid::ZERO
+            && snapshot::looks_complete(&source.disk, &source.snapshot_path(file)).unwrap_or(true)
+    };
+    if !source.logs.is_empty() || source.snapshots.iter().any(has_data) {
+        return false;
+    }
+
+    let current_epoch = source.disk.read(&source.snapshot_directory.join(names::CURRENT_EPOCH));
+    source.snapshots.is_empty()
+        || source.record.committed.is_some_and(|zxid| zxid.counter() != 0)
+        || current_epoch.is_ok_and(|bytes| parse_epoch(&bytes) == Some(0))
 }
 
 /// Returns the logs that the server has replaced with a snapshot.

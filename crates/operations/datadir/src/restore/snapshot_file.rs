@@ -6,7 +6,7 @@
 
 use super::{Point, Restored, with_notes};
 use crate::access::Readers;
-use crate::{Failure, archive, snapshot};
+use crate::{Failure, archive, loss, snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_store::RealDisk;
@@ -101,19 +101,12 @@ impl SnapshotFile {
         };
 
         let snapshot = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let readers = Readers::of_path(path).unwrap_or(Readers::Owner);
         let state = Restored {
-            tree,
-            zxid,
-            time_ms: None,
-            snapshot,
-            transactions: 0,
-            digests_matched: 0,
             is_unverified,
             may_lack_changes: is_unverified,
             notes,
-            mismatch: None,
-            skipped: None,
-            readers: Readers::of_path(path).unwrap_or(Readers::Owner),
+            ..Restored::new(tree, zxid, snapshot, readers)
         };
         Ok(Self { state, inconsistency })
     }
@@ -173,11 +166,14 @@ fn newest_in(directory: &Path) -> Result<PathBuf, Failure> {
     }
 
     let entries = archive::list(directory)?;
+    // The operator has given up the states before an acknowledged loss.
+    let is_given_up = |entry: &archive::Entry| loss::is_acknowledged(&directory.join(entry.name()));
+    let current = &entries[entries.iter().rposition(is_given_up).map_or(0, |last| last + 1)..];
     match entries.last() {
         None => {
             refuse("is not a backup or dataDir: it has no version-2 and no saved snapshot", &[])
         }
-        Some(newest) if entries.iter().any(|entry| entry.zxid > newest.zxid) => refuse(
+        Some(newest) if current.iter().any(|entry| entry.zxid > newest.zxid) => refuse(
             "has an older snapshot with a higher zxid than its newest, which may have been taken \
              after a data loss. Select a file by name",
             &entries,

@@ -1,23 +1,23 @@
 //! Finds the zxid for `restore --to-time`. If the files lack the state of that time, the restore is
 //! refused with the nearest states that they have.
 
-use super::{Attempt, DataFile, EarlierHistory, replay, restore_from, with_notes};
+use super::{EarlierHistory, Rebuild, with_notes};
 use crate::snapshot::latest_change;
-use crate::{Calendar, Failure, OnProgress};
-use oxkeeper_history::{Budget, Cause, Gap, History, Source, TxnPosition};
+use crate::walk::walk;
+use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::recovery::follows;
-use oxkeeper_store::{Directories, DiskRef, snapshot};
+use oxkeeper_store::snapshot;
+use oxkeeper_store::walk::{Cause, DataFile, Files, Gap, Step, TxnPosition};
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 
 const MAX_REPORTED_CLOCK_JUMPS: usize = 5;
 
 /// What the logs show around a time.
 pub(super) struct Timeline<'a> {
-    disk: &'a DiskRef,
-    from: &'a Directories,
-    snapshots: &'a [DataFile],
+    files: &'a Files,
     calendar: &'a dyn Calendar,
     time_ms: i64,
     /// The last transaction up to the requested time, `time_ms`.
@@ -35,9 +35,7 @@ pub(super) struct Timeline<'a> {
 impl<'a> Timeline<'a> {
     /// Reads all logs, since a clock may have stepped back anywhere in them.
     pub(super) fn read(
-        disk: &'a DiskRef,
-        from: &'a Directories,
-        snapshots: &'a [DataFile],
+        files: &'a Files,
         time_ms: i64,
         calendar: &'a dyn Calendar,
     ) -> Result<Self, Failure> {
@@ -46,8 +44,8 @@ impl<'a> Timeline<'a> {
         let mut clock_jumps = Vec::new();
         let mut times = BTreeMap::new();
 
-        let visit = |at: TxnPosition| {
-            if snapshots.binary_search_by_key(&at.zxid, |file| file.zxid).is_ok() {
+        let mut visit = |at: TxnPosition| {
+            if files.snapshots.binary_search_by_key(&at.zxid, |file| file.zxid).is_ok() {
                 times.insert(at.zxid, at.time_ms);
             }
             if at.time_ms > time_ms {
@@ -65,15 +63,19 @@ impl<'a> Timeline<'a> {
             }
         };
 
-        let mut gaps =
-            History::open(&Source::new(from.snapshots(), from.logs()), Budget::UNLIMITED)
-                .and_then(|history| history.timeline(visit))
-                .map_err(|error| Failure::unexpected(error.to_string()))?;
-        gaps.retain(|gap| !matches!(gap.cause, Cause::Fork(_)));
+        let mut gaps = Vec::new();
+        walk(files, files.base_zxid(), &mut |step| {
+            match step {
+                Step::Record(at, _) => visit(at),
+                Step::Gap(gap) if !matches!(gap.cause, Cause::Fork(_)) => gaps.push(gap),
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        })?;
         times.extend(gaps.iter().filter_map(|gap| Some((gap.after, gap.after_ms?))));
         times.extend(last.map(|at| (at.zxid, at.time_ms)));
 
-        Ok(Self { disk, from, snapshots, calendar, time_ms, last, next, clock_jumps, gaps, times })
+        Ok(Self { files, calendar, time_ms, last, next, clock_jumps, gaps, times })
     }
 
     /// Returns the zxid of the state at the time, or `None` for the newest state.
@@ -122,7 +124,7 @@ impl<'a> Timeline<'a> {
         earlier: &[EarlierHistory],
         notes: &mut Vec<String>,
     ) -> Result<Zxid, Failure> {
-        let Some(file) = self.snapshots.iter().rfind(|file| self.is_before_next(file)) else {
+        let Some(file) = self.files.snapshots.iter().rfind(|file| self.is_before_next(file)) else {
             return Err(self.refusal(earlier, notes));
         };
 
@@ -130,7 +132,9 @@ impl<'a> Timeline<'a> {
         let is_ambiguous = self.last.is_none() && self.next.is_some() && !earlier.is_empty();
         let leads_to_next = self.next.is_none_or(|next| follows(file.zxid, next.zxid));
         let is_past_last = self.last.is_none_or(|last| file.zxid > last.zxid);
-        if is_ambiguous || !leads_to_next || !is_past_last {
+        let is_cut = |gap: &Gap| matches!(gap.cause, Cause::Truncated(_) | Cause::EndUnknown);
+        let lacks_end = self.next.is_none() && self.gaps.iter().any(is_cut);
+        if is_ambiguous || lacks_end || !leads_to_next || !is_past_last {
             return Err(self.refusal(earlier, notes));
         }
         if file.zxid == Zxid::ZERO && self.next.is_some() {
@@ -158,11 +162,7 @@ impl<'a> Timeline<'a> {
     /// Refuses a time between two epochs if the first transaction of the later one has the digest
     /// of another state. A new epoch may follow any zxid, so the digest may be the only sign that
     /// the last log of the earlier epoch is missing.
-    pub(super) fn check_end_of_epoch(
-        &self,
-        logs: &[DataFile],
-        progress: OnProgress<'_>,
-    ) -> Result<(), Failure> {
+    pub(super) fn check_end_of_epoch(&self, rebuild: Rebuild<'_>) -> Result<(), Failure> {
         let (Some(last), Some(next)) = (self.last, self.next) else { return Ok(()) };
         if next.zxid.epoch() == last.zxid.epoch()
             || self.gaps.iter().any(|gap| gap.after == last.zxid)
@@ -170,17 +170,14 @@ impl<'a> Timeline<'a> {
             return Ok(());
         }
 
-        for file in self.snapshots.iter().rev().filter(|file| file.zxid <= last.zxid) {
-            let attempt = restore_from(
-                self.disk,
-                self.from,
-                (file, self.snapshots),
-                logs,
-                Some(last.zxid),
-                false,
-                progress,
-            )?;
-            let Attempt::Done(mut state) = attempt else { continue };
+        for file in rebuild.snapshots_up_to(last.zxid) {
+            let Ok(mut replay) = rebuild.replay_best(file, Some(last.zxid))? else { continue };
+            // The restore itself reports a fault before that time.
+            if replay.mismatch.is_some() || replay.state.zxid != last.zxid {
+                break;
+            }
+
+            let state = &replay.state;
             // A wrong digest is normally excused if the tree has a non-ASCII path, because a JVM
             // may have hashed it in another charset. Here the digest is the only check for a gap,
             // so it is not excused if digests have matched so far with such a path.
@@ -188,11 +185,8 @@ impl<'a> Timeline<'a> {
                 && !state.is_unverified
                 && state.digests_matched > 0;
 
-            let mut mismatch = None;
-            let range = (Some(next.zxid), last.zxid);
-            replay(self.disk, self.from, logs, range, &mut state, &mut mismatch, progress)?;
-
-            if mismatch.is_some() || (was_utf8 && state.is_unverified) {
+            rebuild.advance(&mut replay, Some(next.zxid))?;
+            if replay.mismatch.is_some() || (was_utf8 && replay.state.is_unverified) {
                 let evidence = format!(
                     "The digest of zxid {} shows that transactions are missing before it",
                     next.zxid
@@ -206,7 +200,7 @@ impl<'a> Timeline<'a> {
 
     /// Returns whether the logs lead from a snapshot to a zxid without a gap.
     fn is_reachable(&self, zxid: Zxid) -> bool {
-        let Some(base) = self.snapshots.iter().rfind(|file| file.zxid <= zxid) else {
+        let Some(base) = self.files.snapshots.iter().rfind(|file| file.zxid <= zxid) else {
             return false;
         };
         let is_covered = |gap: &Gap| {
@@ -223,8 +217,8 @@ impl<'a> Timeline<'a> {
     /// Returns whether a snapshot is known to hold no change after the time. A backup keeps the
     /// modification time of the file, and any other copy can only make it later.
     fn is_older(&self, file: &DataFile) -> bool {
-        let path = self.from.snapshots().join(&file.name);
-        let time_ms = match latest_change(self.disk, &path) {
+        let path = self.files.snapshot_path(file);
+        let time_ms = match latest_change(&self.files.disk, &path) {
             Ok((zxid, Some(time_ms))) if zxid >= file.zxid => Some(time_ms),
             _ => {
                 let modified = path.metadata().and_then(|metadata| metadata.modified()).ok();
@@ -237,9 +231,9 @@ impl<'a> Timeline<'a> {
 
     /// Returns the first zxid that a snapshot can restore, which is above its name if it is fuzzy.
     fn first_state(&self, file: &DataFile) -> Option<Zxid> {
-        let path = self.from.snapshots().join(&file.name);
-        let end = snapshot::verify(self.disk, &path).ok()?;
-        let (last_change, _) = latest_change(self.disk, &path).ok()?;
+        let path = self.files.snapshot_path(file);
+        let end = snapshot::verify(&self.files.disk, &path).ok()?;
+        let (last_change, _) = latest_change(&self.files.disk, &path).ok()?;
         let known = [file.zxid, last_change].into_iter();
         let zxid = known.chain(end.last_zxid).chain(end.digest.map(|it| it.zxid)).max()?;
         (zxid == file.zxid || self.is_reachable(zxid)).then_some(zxid)
@@ -249,10 +243,10 @@ impl<'a> Timeline<'a> {
     /// later zxids that can be restored.
     fn refusal(&self, earlier: &[EarlierHistory], notes: &[String]) -> Failure {
         let last = self.last.map(|last| last.zxid);
-        let count = self.snapshots.partition_point(|file| {
+        let count = self.files.snapshots.partition_point(|file| {
             Some(file.zxid) <= last || self.is_before_next(file) && self.is_older(file)
         });
-        let (older, newer) = self.snapshots.split_at(count);
+        let (older, newer) = self.files.snapshots.split_at(count);
 
         let ends_of_logs = self.gaps.iter().map(|gap| gap.after).chain(last);
         let before = ends_of_logs

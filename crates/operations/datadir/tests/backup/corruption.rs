@@ -1,6 +1,6 @@
 //! Corrupt and missing files in the source and in the backup.
 
-use super::{NumericCalendar, Server, back_up, build, files};
+use super::{Server, back_up, build, files};
 use fastrand::Rng;
 use oxkeeper_datadir::backup::Backup;
 use oxkeeper_datadir::restore::Point;
@@ -54,7 +54,7 @@ impl Fixture {
 /// Runs a pass and its check, as `--once` does. Returns the notes.
 fn run(backup: &mut Backup) -> Result<String, Failure> {
     let mut notes = backup.pass(None).unwrap().notes;
-    notes.extend(backup.verify(&NumericCalendar, &|_| {})?);
+    notes.extend(backup.verify(&|_| {})?);
     Ok(notes.join("\n"))
 }
 
@@ -189,9 +189,8 @@ fn only_the_checks_reject_valid_records_behind_a_zeroed_sector() {
     assert_eq!(txnlog::verify(&log).unwrap().problem, None);
     assert!(txnlog::verify_strictly(&log).unwrap().problem.unwrap().contains("up to zxid 0x1e"));
 
-    let restored = build(&fixture.data.data, Point::End).unwrap();
-    assert!(restored.check_complete().unwrap_err().message.contains("log.1"));
-    build(&fixture.data.data, Point::Zxid(restored.zxid)).unwrap().check_complete().unwrap();
+    let (message, _) = super::refusal(&fixture.data.data);
+    assert!(message.contains("log.1 is corrupt"), "{message}");
     assert!(build(&fixture.data.data, Point::Time(20_000)).is_err());
 }
 

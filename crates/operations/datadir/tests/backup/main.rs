@@ -2,8 +2,11 @@
 //! whose logs are on another disk. The server is a tree with its files, without sockets.
 
 mod charset;
+mod completeness;
 mod corruption;
+mod kinship;
 mod permissions;
+mod retention;
 
 use oxkeeper_datadir::backup::{Backup, Pass};
 use oxkeeper_datadir::restore::{self, AllowedContent, Point, Restored};
@@ -143,6 +146,17 @@ fn back_up(directories: &Directories, to: &Path) -> Pass {
 
 fn build(backup: &Path, point: Point) -> Result<Restored, Failure> {
     restore::build(&Directories::single(backup), point, false, &NumericCalendar)
+}
+
+/// Checks that the newest state is refused, and that the offered zxid can be restored. Returns the
+/// message and that zxid.
+#[track_caller]
+fn refusal(from: &Path) -> (String, Zxid) {
+    let message = build(from, Point::End).err().expect("a refusal").message;
+    let (_, rest) = message.split_once("--to-zxid ").expect(&message);
+    let zxid = Zxid::from_hex(rest.split_whitespace().next().unwrap()).expect(&message);
+    assert_eq!(build(from, Point::Zxid(zxid)).expect(&message).zxid, zxid);
+    (message, zxid)
 }
 
 fn files(backup: &Path) -> Vec<String> {

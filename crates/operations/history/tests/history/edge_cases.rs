@@ -143,7 +143,10 @@ fn the_epoch_record_reveals_a_missing_epoch_and_the_committed_zxid() {
     fs::write(server.path(names::EPOCH_RECORD), record.to_text()).unwrap();
     let history = open(&server);
     assert_eq!(outline(&search(&history, &root())).1[0].before, Some(committed));
-    assert_eq!([committed, tail].map(|zxid| history.is_committed(zxid)), [true, false]);
+    assert_eq!(
+        [committed, tail].map(|zxid| history.files.is_committed(zxid, &|_| None)),
+        [true, false]
+    );
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn a_search_that_exceeds_its_budget_continues_on_the_next_page() {
 fn a_history_that_a_restore_has_set_aside_can_be_read() {
     let mut server = three_logs(10);
     server.restore(&mut Rng::with_seed(1));
-    let aside = open(&server).aside_labels().next().map(str::to_owned);
+    let aside = open(&server).aside_labels().next();
     let history = History::open(&Source { aside, ..server.source() }, Budget::UNLIMITED).unwrap();
     assert_eq!(outline(&search(&history, &root())), ((1..=9).collect(), vec![]));
     assert_eq!(history.export("/", Point::End).unwrap().zxid, Zxid(9));

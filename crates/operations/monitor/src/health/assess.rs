@@ -162,6 +162,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         quorum_certificate_error: None,
         sessions: None,
         unlisted: None,
+        backups: None,
         since_ms: wall_ms(facts, facts.service.since_ms),
         now_ms: facts.now.wall_ms,
         findings,

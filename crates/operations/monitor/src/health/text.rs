@@ -147,6 +147,7 @@ impl Health {
             is_writable: Some(self.is_writable),
             sessions: self.sessions.clone(),
             unlisted: self.unlisted.clone(),
+            backups: self.backups,
             quorum_certificate: Some(api::QuorumCertificate {
                 is_usable: self.quorum_certificate_error.is_none(),
                 reason: self.quorum_certificate_error.clone().unwrap_or_default(),

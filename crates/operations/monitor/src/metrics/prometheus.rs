@@ -348,6 +348,21 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
         gauge("oxkeeper_build_info", "The version of the server; the value is always 1.");
     build.push("", &[("version", version)], 1.0);
 
+    let mut backup_age = gauge(
+        "oxkeeper_backup_age_seconds",
+        "Time since the last good backup of this server. The label `kind` is `any`, or `scheduled` \
+         for one with `--retain-days`. Absent without such a backup.",
+    );
+    if let Some(backups) = health.backups {
+        for (kind, time_ms) in [("any", Some(backups.last_ms)), ("scheduled", backups.scheduled_ms)]
+        {
+            if let Some(time_ms) = time_ms {
+                let age_ms = health.now_ms.saturating_sub(time_ms).max(0);
+                backup_age.push("", &[("kind", kind)], (age_ms / 1000) as f64);
+            }
+        }
+    }
+
     vec![
         gauge("oxkeeper_serving", "1 if clients of this server can read and write, otherwise 0.")
             .with_value(flag(health.serving == Serving::All)),
@@ -358,6 +373,7 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
         gauge("oxkeeper_wanted_voters", "The number in oxkeeper.ensembleSizeFile, or 0.")
             .with_value(health.wanted_voters.unwrap_or(0) as f64),
         findings,
+        backup_age,
         build,
     ]
     .into_iter()

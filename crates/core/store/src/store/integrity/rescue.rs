@@ -2,7 +2,7 @@
 //! that *rescue snapshot* again at the next start.
 
 use crate::disk::atomic_file::write_atomically;
-use crate::disk::{Directories, Disk as _, DiskRef, RealDisk, Stored};
+use crate::disk::{Directories, DiskRef, RealDisk, Stored};
 use crate::names::{self, Compression};
 use crate::snapshot::{SnapshotFile, SnapshotWriter};
 use crate::store::Store;
@@ -82,17 +82,17 @@ impl RescueSnapshot {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn give_up(&self) -> io::Result<()> {
+    pub fn give_up(&self, store: &Store) -> io::Result<()> {
         let mut aside = with_suffix(&self.path, ".given-up");
         let mut copies = 1;
-        while RealDisk.exists(&aside)? {
+        while store.disk.exists(&aside)? {
             copies += 1;
             aside = with_suffix(&self.path, &format!(".given-up-{copies}"));
         }
 
-        RealDisk.rename(&self.path, &aside)?;
+        store.disk.rename(&self.path, &aside)?;
         log::warn!("Keeping the rescue snapshot as {}", aside.display());
-        RealDisk.sync_directory(self.path.parent().unwrap_or(&self.path))
+        store.disk.sync_directory(self.path.parent().unwrap_or(&self.path))
     }
 }
 
