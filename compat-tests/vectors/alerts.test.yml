@@ -55,6 +55,8 @@ tests:
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="no-quorum"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="files-damaged"}', values: "1x40" }
       - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "9000-30x40" }
+      - { series: 'oxkeeper_backup_age_seconds{job="zookeeper", instance="a", kind="scheduled"}', values: "93600+30x40" }
+      - { series: 'oxkeeper_backup_age_seconds{job="zookeeper", instance="a", kind="any"}', values: "0+30x40" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 18m
@@ -83,6 +85,7 @@ tests:
           - { labels: '{alertname="ZooKeeperCounterNearEnd"}', value: 2 }
           - { labels: '{alertname="ZooKeeperDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="ZooKeeperFinding"}', value: 4 }
+          - { labels: '{alertname="ZooKeeperBackupOverdue"}', value: 1 }
           - { labels: '{alertname="ZooKeeperBackupFailed"}', value: 2 }
   - interval: 30s
     name: a healthy ensemble
@@ -107,6 +110,8 @@ tests:
       - { series: 'election_time_count{job="zookeeper", instance="a"}', values: "2x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="clock"}', values: "0x40" }
       - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "90000x40" }
+      - { series: 'oxkeeper_backup_age_seconds{job="zookeeper", instance="a", kind="scheduled"}', values: "0+30x40" }
+      - { series: 'oxkeeper_backup_age_seconds{job="zookeeper", instance="b", kind="scheduled"}', values: "900000+30x40" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS)
         eval_time: 18m

@@ -121,8 +121,15 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }
+      # Only ensembles that have had a backup with --retain-days have this series. One member's backup is enough.
+      - alert: ZooKeeperBackupOverdue
+        expr: min by (namespace, ensemble) (oxkeeper_backup_age_seconds{job="zookeeper", kind="scheduled"}) > 26 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last scheduled backup is {{ $value | humanizeDuration }} old. Repair and run oxkeeper-backup.timer or the CronJob. If backups were stopped on purpose, delete version-2/oxkeeper.last-scheduled-backup in each member's dataDir, or set backup.enabled=false in the chart"
       # A server cannot see a backup fail, so this asks kube-state-metrics or node_exporter's systemd collector. Adapt the names to yours.
       - alert: ZooKeeperBackupFailed
         expr: kube_job_failed{job_name=~"(zk|zookeeper|oxkeeper)-backup-[0-9]+", condition="true"} == 1 or node_systemd_unit_state{name="oxkeeper-backup.service", state="failed"} == 1
         labels: { severity: warning }
-        annotations: { summary: "The backup {{ or $labels.job_name $labels.name }} has failed. Read its log: if the zxid has fallen, the ensemble may have lost data" }
+        annotations: { summary: "The backup {{ or $labels.job_name $labels.name }} has failed. Read its log: the ensemble may have lost data, or the member may be stale" }

@@ -137,6 +137,9 @@ fi
 
 %preun
 if [ "$1" = 0 ]; then
+  if [ ! -e /etc/systemd/system/oxkeeper-backup.timer ] && systemctl --quiet is-enabled oxkeeper-backup.timer 2>/dev/null; then
+    echo "oxkeeper: disabling the backup timer; after a new installation, run: systemctl enable --now oxkeeper-backup.timer"
+  fi
   # The administrator's own backup units have the same names, and can outlive this package.
   for unit in oxkeeper-backup.timer oxkeeper-backup.service; do
     [ ! -e "/etc/systemd/system/$unit" ] || continue

@@ -150,6 +150,12 @@ fn dashboard_and_alert_metrics_are_exported_under_load() {
     );
     let directory = TemporaryDirectory::new();
     let (servers, ports) = ensemble(&directory);
+
+    // The age of a backup exists only after one.
+    let mut backup = Command::new(oxkeeper_binary());
+    backup.args("backup --from data --log-dir data --to backup --once".split(' '));
+    assert!(backup.current_dir(directory.path.join("server-1")).status().expect("ran").success());
+
     let mut command = Command::new(oxkeeper_binary());
     command
         .args([
@@ -177,7 +183,7 @@ fn dashboard_and_alert_metrics_are_exported_under_load() {
                 present.insert(name);
             }
         }
-        nonzero.is_superset(&in_dashboard)
+        nonzero.is_superset(&in_dashboard) && present.is_superset(&in_alerts)
     });
     drop(load);
     assert_eq!(

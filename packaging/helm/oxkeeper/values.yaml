@@ -119,8 +119,12 @@ backup:
   # The servers make this user their superuser.
   existingSecret: ""
   schedule: "0 * * * *"
-  # The number of snapshots to keep, at least 3.
+  # The number of newest snapshots to keep, at least 3.
   retain: 24
+  # Also keep the first snapshot of each of this many days.
+  retainDays: 7
+  # Acknowledges a loss of data: the snapshot that the failed Job names. A later loss fails the Job again.
+  acknowledge: ""
   # The time limit for each download.
   timeoutSeconds: 600
   # Defaults to the servers' resources, because verification loads the whole tree.

@@ -215,6 +215,23 @@ fn helm_does_not_retry_a_backup_after_a_zxid_regression() {
     }
 }
 
+#[test]
+#[ignore = "needs helm"]
+fn helm_backup_keeps_daily_states_and_can_acknowledge_a_loss() {
+    for (values, expected) in [
+        ("", "--retain-days=7"),
+        (", retainDays: 0", "--retain-days=0"),
+        (", acknowledge: /backup/a.snap", "--acknowledge=a.snap"),
+    ] {
+        let values =
+            format!("backup: {{enabled: true, existingClaim: c, existingSecret: s{values}}}");
+        let manifests = Manifests::render(&values, &[]);
+        let pod = &manifests.object("CronJob")["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+        let arguments = pod["containers"][0]["args"].as_array().expect("arguments");
+        assert!(arguments.contains(&json!(expected)), "{arguments:?}");
+    }
+}
+
 /// As a subchart, and with the previous chart's defaults, as `--reuse-values` has it.
 #[test]
 #[ignore = "needs helm"]

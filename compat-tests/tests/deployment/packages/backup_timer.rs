@@ -39,6 +39,13 @@ fn scheduled_backup_is_restorable_and_fails_without_its_disk() {
     let history = root.run_ok("oxkeeper history --from /backup /kept");
     assert!(history.contains("create"), "{history}");
 
+    // A removal stops the timer. An upgrade leaves it as the administrator has left it.
+    root.run_ok("apt-get remove oxkeeper; apt-get install ./oxkeeper_*.deb");
+    assert_eq!(property("timer", "ActiveState"), "active");
+    root.run_ok("systemctl stop oxkeeper-backup.timer; dpkg -i ./oxkeeper_*.deb");
+    assert_eq!(property("timer", "ActiveState"), "inactive");
+    root.run_ok("systemctl start oxkeeper-backup oxkeeper-backup.timer");
+
     // The alert needs the state `failed`.
     root.run_ok("umount /backup; systemctl start oxkeeper-backup || true");
     assert_eq!(property("service", "ActiveState"), "failed");

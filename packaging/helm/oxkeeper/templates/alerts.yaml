@@ -4,6 +4,8 @@
 {{- $own := printf "%s, ensemble=%q" $job (include "oxkeeper.ensemble" .) }}
 {{- $backups := printf "kube_job_failed{namespace=%q, job_name=~\"%s-[0-9]+\", condition=\"true\"} == 1" .Release.Namespace (include "oxkeeper.backupName" .) }}
 {{- $rules := .Files.Get "files/zookeeper.rules.yml" | replace $job $own }}
+{{- /* The servers remember their last scheduled backup, but no backup is overdue without the CronJob. */}}
+{{- if not (.Values.backup).enabled }}{{ $rules = replace "> 26 * 3600" "> +Inf" $rules }}{{ end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

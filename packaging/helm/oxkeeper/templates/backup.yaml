@@ -22,6 +22,10 @@ containers:
       {{- end }}
       - --to=/backup
       - --retain={{ $backup.retain | default 24 | int }}
+      - --retain-days={{ ternary 7 $backup.retainDays (kindIs "invalid" $backup.retainDays) | int }}
+      {{- with $backup.acknowledge }}
+      - {{ print "--acknowledge=" (base .) | quote }}
+      {{- end }}
       - --timeout={{ $backup.timeoutSeconds | default 600 | int }}s
       - --auth-file=/secrets/auth-backup/backup-credentials
       {{- if $mountsTls }}
@@ -79,7 +83,7 @@ spec:
     metadata:
       {{- include "oxkeeper.metadata" (dict "root" . "job" "backup") | nindent 6 }}
     spec:
-      {{- /* Exit code 3 reports a fallen zxid once. A retry would succeed and hide it. */}}
+      {{- /* Exit code 3 needs an operator. After a fallen zxid, a retry would succeed and hide it. */}}
       {{- $restart := ((.Values.jobs).pod).restartPolicy | default "Never" }}
       {{- if and (semverCompare ">=1.26-0" .Capabilities.KubeVersion.Version) (eq $restart "Never") }}
       backoffLimit: 2
