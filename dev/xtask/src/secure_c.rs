@@ -11,13 +11,20 @@ use crate::process::{execute, output};
 /// Directory below the target directory, where `compat-tests` expects the library.
 const PLACE: &str = "capi-secure";
 
-/// What the original's `configure` finds on Linux, and both options.
-const DEFINITIONS: [&str; 11] = [
+/// What the original's `configure` finds on Linux, and both options. The source includes a system
+/// header only if it is listed here, and since version 14 GCC rejects undeclared functions.
+const DEFINITIONS: &[&str] = &[
     "-DTHREADED",
     "-D_GNU_SOURCE",
     "-DHAVE_OPENSSL_H",
     "-DHAVE_CYRUS_SASL_H",
+    "-DHAVE_ARPA_INET_H",
+    "-DHAVE_NETDB_H",
     "-DHAVE_NETINET_IN_H",
+    "-DHAVE_STRING_H",
+    "-DHAVE_SYS_SOCKET_H",
+    "-DHAVE_SYS_TIME_H",
+    "-DHAVE_UNISTD_H",
     "-DHAVE_GETPWUID_R",
     "-DHAVE_GETLOGIN",
     "-DHAVE_SYS_UTSNAME_H",
