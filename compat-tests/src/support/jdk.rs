@@ -1,5 +1,6 @@
 //! Runs the programs of the JDK.
 
+use std::ffi::OsStr;
 use std::process::Command;
 
 /// The locale of the programs that tests compare. Without one, a JVM encodes file names in ASCII,
@@ -7,7 +8,7 @@ use std::process::Command;
 pub const LOCALE: (&str, &str) = ("LC_ALL", "C.UTF-8");
 
 /// Returns a program of the JDK, such as `java` or `javac`, in the tests' [`LOCALE`].
-pub fn jdk_command(program: &str) -> Command {
+pub fn jdk_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.envs([LOCALE]);
     command

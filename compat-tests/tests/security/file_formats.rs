@@ -8,7 +8,7 @@ mod end_to_end;
 mod java;
 mod stores;
 
-use java::call_java;
+use java::{call_java, call_java_17};
 use oxkeeper_compat_tests::servers::subject::TemporaryDirectory;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::pattern::{Pattern, PatternError};
@@ -104,7 +104,8 @@ fn regular_expressions_match_and_replace_as_in_java() {
                     replaced(true)?,
                 ])
             });
-            let java_result = call_java(&["pattern", &source, &text, to]);
+            // Since JDK 19, `\b` and `\B` count only ASCII letters as part of a word.
+            let java_result = call_java_17(&["pattern", &source, &text, to]);
             changed += usize::from(java_result.as_ref().is_ok_and(|response| response[2] != text));
             if oxkeeper_result.as_ref() != java_result.as_ref().ok() {
                 differences.push(format!(

@@ -5,6 +5,7 @@
 
 mod directory;
 mod guards;
+mod jdk;
 pub mod launcher;
 mod layers;
 pub mod manual;
@@ -17,6 +18,7 @@ mod wait;
 
 pub use directory::{TemporaryDirectory, copy_directory};
 pub use guards::{ChildGuard, SetOnDrop};
+pub use jdk::jdk_17_program;
 pub use layers::assert_layers;
 pub use preload::compile_preload_library;
 pub use random::{Rng, rng, seed};

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::launcher::{Ensemble, LOOPBACK_ONLY, Process};
-use oxkeeper_testkit::{ChildGuard, Wait};
+use oxkeeper_testkit::{ChildGuard, Wait, jdk_17_program};
 
 mod clickhouse;
 mod flink;
@@ -141,7 +141,7 @@ fn java_program(
     let source = crate::clients::sources().join(name).join(format!("src/{class}.java"));
     let jars = format!("{}/*", crate::clients::directory(name).display());
     crate::process::execute(
-        Command::new("javac")
+        Command::new(jdk_17_program("javac"))
             .arg("-nowarn")
             .arg("-d")
             .arg(&classes)
@@ -158,7 +158,7 @@ fn java_program(
 
 /// The command that runs a class of the system whose jars are in this directory.
 fn java(name: &str, options: &[&str]) -> Command {
-    let mut command = Command::new("java");
+    let mut command = Command::new(jdk_17_program("java"));
     command
         .args([
             "-XX:+UseSerialGC",

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, copy_directory};
 use oxkeeper_compat_tests::support::jdk::jdk_command;
 use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
-use oxkeeper_testkit::ChildGuard;
+use oxkeeper_testkit::{ChildGuard, jdk_17_program};
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
 const OPENED_PACKAGES: &[&str] = &[
@@ -112,7 +112,7 @@ impl Cluster {
             .append(true)
             .open(self.path("log").join(format!("{process}.log")))
             .expect("a log");
-        let mut command = jdk_command("java");
+        let mut command = jdk_command(jdk_17_program("java"));
         command.args([
             "-Xmx640m",
             "-Xms32m",
@@ -181,7 +181,7 @@ impl Cluster {
         mut execute: impl FnMut(&mut Cluster, &str),
     ) {
         let sources = workspace().join("compat-tests/clients/hbase/src");
-        let mut compile = jdk_command("javac");
+        let mut compile = jdk_command(jdk_17_program("javac"));
         compile
             .args(["-nowarn", "-d"])
             .arg(self.path("classes"))

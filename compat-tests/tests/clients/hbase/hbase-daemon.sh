@@ -1,11 +1,11 @@
 #!/bin/bash
 # Stands in for HBase's script, which Maven Central lacks. It runs in a member's directory, where
-# ./java-arguments has the arguments of HQuorumPeer's JVM, one per line.
+# ./java-command has the command line of HQuorumPeer's JVM, one word per line.
 set -eu
 case "$*" in
 "start zookeeper")
-    mapfile -t arguments <java-arguments
-    java "${arguments[@]}" >>hquorumpeer.log 2>&1 </dev/null &
+    mapfile -t words <java-command
+    "${words[@]}" >>hquorumpeer.log 2>&1 </dev/null &
     echo $! >"$ZOOPIDFILE"
     ;;
 "stop zookeeper")

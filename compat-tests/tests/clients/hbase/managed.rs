@@ -176,8 +176,9 @@ fn start_quorum_peer(
         site.push((format!("hbase.zookeeper.property.{key}"), value));
     }
     configure(cluster, &process, &site);
-    for argument in cluster.java(&process, QUORUM_PEER, &["start"]).get_args() {
-        member.append("java-arguments", &format!("{}\n", argument.display()));
+    let java = cluster.java(&process, QUORUM_PEER, &["start"]);
+    for word in std::iter::once(java.get_program()).chain(java.get_args()) {
+        member.append("java-command", &format!("{}\n", word.display()));
     }
     // HQuorumPeer derives its ID from the machine's canonical name, so each needs its own.
     let start = format!(

@@ -11,6 +11,7 @@ pub(super) fn run(
     hosts: &str,
     kill_leader: &mut dyn FnMut() -> Result<(), String>,
 ) -> Result<(), String> {
+    crate::prerequisites::install(&[&crate::prerequisites::JAVA])?;
     crate::clients::fetch_jars("flink", "flink", &[])?;
     let opened = [
         "--add-opens",

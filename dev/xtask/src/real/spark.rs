@@ -41,6 +41,7 @@ pub(super) fn run(
     hosts: &str,
     kill_leader: &mut dyn FnMut() -> Result<(), String>,
 ) -> Result<(), String> {
+    crate::prerequisites::install(&[&crate::prerequisites::JAVA])?;
     crate::clients::fetch_jars("spark", "spark", &[])?;
     let home = scratch.join("home");
     let jars = std::path::absolute(crate::clients::directory("spark"))
