@@ -61,6 +61,13 @@ impl Arch {
         if self.is_native() { name.to_owned() } else { format!("{}-linux-gnu-{name}", self.0) }
     }
 
+    /// Returns the distribution's GCC, even if another one comes first in `PATH`. A static program
+    /// contains its linker's libgcc and glibc, and a release must publish the source of both.
+    pub(crate) fn distribution_gcc(self) -> String {
+        let packaged = format!("/usr/bin/{}", self.tool("gcc"));
+        if Path::new(&packaged).exists() { packaged } else { self.tool("gcc") }
+    }
+
     /// Returns the words that run a program of this processor on another one.
     pub(crate) fn emulator(self) -> [String; 3] {
         [format!("qemu-{}", self.0), "-L".to_owned(), format!("/usr/{}-linux-gnu", self.0)]

@@ -124,6 +124,9 @@ impl Build {
         let directory = target().join("static");
         let mut build = self.cargo(root, SHIPPED, Some(&triple))?;
         build.args(["-p", "oxkeeper", "--target-dir"]).arg(&directory);
+        if std::env::var_os(linker_variable(&triple)).is_none() {
+            build.env(linker_variable(&triple), self.arch.distribution_gcc());
+        }
 
         // Cargo does not notice a new glibc, so an unused flag with its version forces the build.
         self.static_glibc = debian_source::of_static_glibc(self.arch).ok();
@@ -198,7 +201,7 @@ impl Build {
 /// Fails if the C compiler's glibc is older than 2.34. A static program would then have to load the
 /// modules for `/etc/hosts` and DNS at run time, and would resolve no name in an image.
 fn check_static_glibc(arch: Arch) -> Result<(), String> {
-    let mut preprocess = Command::new(arch.tool("gcc"));
+    let mut preprocess = Command::new(arch.distribution_gcc());
     let macros =
         text(preprocess.args(["-dM", "-E", "-include", "features.h", "-xc", "/dev/null"]))?;
     let minor = macros.lines().find_map(|line| line.strip_prefix("#define __GLIBC_MINOR__ "));

@@ -47,7 +47,8 @@ fn of_archive(
     archive: &str,
     is_wanted: fn(&str) -> bool,
 ) -> Result<SourcePackage, String> {
-    let file = text(Command::new(arch.tool("gcc")).arg(format!("-print-file-name={archive}")))?;
+    let file =
+        text(Command::new(arch.distribution_gcc()).arg(format!("-print-file-name={archive}")))?;
     let file = Path::new(&file).canonicalize().map_err(|error| format!("{archive}: {error}"))?;
     let owner = text(Command::new("dpkg-query").arg("--search").arg(&file))?;
 

@@ -124,8 +124,13 @@ fn default_program(dist: &mut Dist) -> Result<PathBuf, String> {
 }
 
 fn shared_libraries(binary: &Path) -> Vec<PathBuf> {
+    // An image takes Debian's libraries, whose notices and sources are known. The loader's cache
+    // may prefer others, such as the libgcc_s of a newer compiler.
+    let mut ldd = Command::new("ldd");
+    ldd.env("LD_LIBRARY_PATH", format!("/lib/{}-linux-gnu", Arch::NATIVE.0));
+
     // ldd fails for a static binary.
-    let listed = text(Command::new("ldd").arg(binary)).unwrap_or_default();
+    let listed = text(ldd.arg(binary)).unwrap_or_default();
     listed.split_whitespace().filter(|word| word.starts_with('/')).map(Into::into).collect()
 }
 
