@@ -385,8 +385,10 @@ fn headers_compile_without_warnings_as_c_and_cpp() {
     for (compiler, language, standard) in [
         ("gcc", "c", "gnu99"),
         ("gcc", "c", "c11"),
+        ("gcc", "c", "c2x"),
         ("g++", "c++", "c++11"),
         ("g++", "c++", "c++20"),
+        ("g++", "c++", "c++23"),
     ] {
         for header in [
             "zookeeper.h",
