@@ -69,7 +69,7 @@ export async function get(endpoint, query = {}) {
 /**
  * @param {'node' | 'disconnect' | 'end_session'} endpoint
  * @param {Query} query
- * @param {Uint8Array} [body]
+ * @param {Uint8Array<ArrayBuffer>} [body]
  */
 export async function post(endpoint, query, body) {
   const signal = AbortSignal.timeout(WRITE_TIMEOUT_MS);

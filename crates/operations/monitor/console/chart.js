@@ -67,7 +67,7 @@ export function drawChart(chart, { columns, samples, events }) {
   svg.addEventListener('pointermove', event => {
     const box = svg.getBoundingClientRect();
     const ms = endMs - (rangeMs * (box.right - event.clientX)) / box.width;
-    const [nearest] = [...points].sort((a, b) => Math.abs(a[0] - ms) - Math.abs(b[0] - ms));
+    const [nearest] = points.toSorted((a, b) => Math.abs(a[0] - ms) - Math.abs(b[0] - ms));
     hoveredId = chart.id;
     caption.textContent = captionText(chart, nearest);
   });

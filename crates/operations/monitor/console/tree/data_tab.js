@@ -255,7 +255,7 @@ async function createChild() {
 /**
  * Returns the czxid and version that the write applied to.
  * @param {'set' | 'delete'} action
- * @param {Uint8Array} [bytes]
+ * @param {Uint8Array<ArrayBuffer>} [bytes]
  */
 async function writeIfUnchanged(action, bytes) {
   const target = znode;

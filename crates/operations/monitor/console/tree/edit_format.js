@@ -6,7 +6,7 @@
  * @typedef {object} EditFormat
  * @property {string} text The editor's initial text.
  * @property {string} hint
- * @property {(text: string) => Uint8Array} encode Returns the stored bytes for the initial text.
+ * @property {(text: string) => Uint8Array<ArrayBuffer>} encode Returns the stored bytes for the initial text.
  */
 
 const BOM = '\ufeff';

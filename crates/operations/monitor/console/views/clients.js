@@ -83,7 +83,7 @@ function filterAndSort(clients) {
   const matches = clients.filter(client =>
     [client.session, client.address, identities(client)].join(' ').toLowerCase().includes(filter),
   );
-  return matches.sort((a, b) => b[order] - a[order] || b.requests - a.requests);
+  return matches.toSorted((a, b) => b[order] - a[order] || b.requests - a.requests);
 }
 
 /** @param {EnsembleClients['members']} members */
@@ -94,7 +94,7 @@ function renderHosts(members) {
     counts.set(host, (counts.get(host) ?? 0) + connections);
   }
 
-  const rows = [...counts].sort((a, b) => b[1] - a[1]).slice(0, MAX_HOSTS);
+  const rows = [...counts].toSorted((a, b) => b[1] - a[1]).slice(0, MAX_HOSTS);
   setTable('hosts', rows, [
     ['Host', ([host]) => host],
     ['Connections', ([, count]) => count, 'number'],
