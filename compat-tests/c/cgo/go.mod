@@ -1,3 +1,3 @@
 module oxkeeper.test/cgo
 
-go 1.19
+go 1.27
