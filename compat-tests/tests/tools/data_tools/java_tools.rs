@@ -1,4 +1,7 @@
 //! Runs ZooKeeper's data tools in one JVM per test, because starting a JVM costs more than a run.
+//!
+//! It is a JVM of JDK 17, whose dates Oxkeeper prints. Since JDK 20, `TxnLogToolkit` puts U+202F
+//! instead of a space before AM and PM.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -7,14 +10,14 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 
 use oxkeeper_compat_tests::servers::subject::{Subject, TemporaryDirectory, class_path};
-use oxkeeper_compat_tests::servers::tools::{Outcome, short_lived_java};
+use oxkeeper_compat_tests::servers::tools::Outcome;
 use oxkeeper_compat_tests::support::jdk::jdk_command;
 use oxkeeper_compat_tests::support::paths::workspace;
-use oxkeeper_testkit::ChildGuard;
+use oxkeeper_testkit::{ChildGuard, jdk_17_program};
 
 static CLASSES: LazyLock<PathBuf> = LazyLock::new(|| {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("tool-runner");
-    let mut javac = jdk_command("javac");
+    let mut javac = jdk_command(jdk_17_program("javac"));
     javac.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none", "-nowarn"]);
     javac.args(["-cp", &class_path(Subject::Java39), "-d"]).arg(&directory);
     javac.arg(workspace().join("compat-tests/tests/tools/data_tools/ToolRunner.java"));
@@ -35,7 +38,8 @@ impl JavaTools {
     /// The working directory must not be deleted afterwards, since a JVM cannot change it.
     pub(super) fn start(working_directory: &Path) -> Self {
         let streams = TemporaryDirectory::new();
-        let mut java = short_lived_java(Subject::Java39);
+        let mut java = jdk_command(jdk_17_program("java"));
+        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]);
         java.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), CLASSES.display()));
         java.arg("ToolRunner").arg(&streams.path).current_dir(working_directory);
         // The settings with which `run_class` starts Oxkeeper's tools.
