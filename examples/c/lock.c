@@ -23,9 +23,8 @@ enum { TIMEOUT_SECONDS = 10, PATH_BYTES = 1024 };
 static sem_t woken;
 
 /* Runs on a thread of the library. */
-static void watcher(zhandle_t *client, int type, int state, const char *path, void *context)
+static void watcher(zhandle_t *, int type, int state, const char *, void *)
 {
-    (void)client, (void)path, (void)context;
     if (type == ZOO_SESSION_EVENT && state != ZOO_CONNECTED_STATE) {
         /* The session may expire without our hearing of it, and then somebody else gets the lock.
          * So the work has to stop now. The server removes our znode when the session ends. */
