@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `packages` | boots systemd in a root of its own, installs the packages over Debian's with data in them, lets the watchdog, `kill -9` and a wrong configuration happen to the unit, runs Debian's C program on our library, rolls back, and purges |
 //! | `package migration` | boots systemd with an ensemble of three ZooKeeper servers, and takes one member through installation, upgrade, rollback and purge: from Debian's packages, and from a tarball layout with the Debian package and with the RPM (whose scriptlets Debian's `rpm` runs) |
-//! | `source packages` | builds Debian packages and RPMs from the source tarball with Debian's Rust and no network, runs lintian, and runs the service and the examples in a bare Debian |
+//! | `source packages` | builds Debian packages and RPMs from the source tarball with this machine's Rust and no network, runs lintian, and runs the service and the examples in a bare Debian |
 //! | `cargo install` (soak only) | installs the last commit with `cargo install --locked --git`, and starts it |
 //! | `static binary` | builds the binary with static glibc, runs it in an empty root, and reloads it in the default image |
 //! | `arm64 packages` | builds for arm64, and runs the packages' program, the C library's tests and the image's program under qemu, the last with pages of 64 KiB |

@@ -34,20 +34,37 @@ unshare --net rpmbuild -tb --nodeps oxkeeper-*.tar.xz --define '_builddir /root'
     --define '_binary_payload w1.gzdio'
 "#;
 
+/// Debian 12 has no Rust that is new enough. These packages stand in for those of a later release,
+/// so that the build dependencies are still resolved and checked.
+const RUST_PACKAGES: &str = r#"
+cd /tmp
+for name in rustc cargo; do
+    mkdir -p $name/DEBIAN $name/usr/bin
+    ln -s /opt/rust/bin/$name $name/usr/bin
+    cat >$name/DEBIAN/control <<END
+Package: $name
+Version: $(/opt/rust/bin/$name --version | cut -d ' ' -f 2)
+Architecture: $(dpkg --print-architecture)
+Maintainer: The Oxkeeper project <oxkeeper@example.org>
+Description: link to the toolchain in /opt/rust
+END
+    dpkg-deb --build $name
+    dpkg --install $name.deb
+done
+"#;
+
 /// Builds the packages from the source tarball, in a Debian that has only their build dependencies
 /// and no network. Another bare Debian then installs them and follows the manual.
 #[test]
-#[ignore = "Debian's Rust is fetched, and builds the binary; part of the release check"]
+#[ignore = "builds the binary in a bare Debian; part of the release check"]
 fn packages_are_built_without_a_network_and_run_the_examples() {
     let out = TemporaryDirectory::new();
     build_into(&out.path, &["source"]);
     let builder = DebianRoot::create();
     builder.copy_in(&entries(&out.path, ".tar.xz"));
-    // Only the security archive has a Rust that is new enough.
+    install_rust(&builder);
     builder.run_ok(&format!(
-        "sed 's| bookworm |-security bookworm-security |' /etc/apt/sources.list \
-             >/etc/apt/sources.list.d/security.list
-        apt-get -qq update; apt-get -qq install build-essential pkgconf rpm
+        "apt-get -qq update; apt-get -qq install build-essential pkgconf rpm
         tar xf oxkeeper-{VERSION}.tar.xz
         ln oxkeeper-{VERSION}.tar.xz oxkeeper_{VERSION}.orig.tar.xz
         apt-get -qq build-dep ./oxkeeper-{VERSION}"
@@ -55,6 +72,25 @@ fn packages_are_built_without_a_network_and_run_the_examples() {
     builder.run_ok(&format!("{SETTINGS} unshare --net dpkg-buildpackage -us -uc"));
     builder.run_ok(&format!("{SETTINGS} {RPMBUILD}"));
     assert_built_packages_work(&builder.path.join("root"));
+}
+
+/// Installs this machine's Rust.
+fn install_rust(root: &DebianRoot) {
+    let toolchain = run_ok("rustc", &["--print", "sysroot"]);
+    run_ok("cp", &["-rL", toolchain.trim(), text(&root.path.join("opt/rust"))]);
+    root.run_ok(RUST_PACKAGES);
+}
+
+/// Installs the versions of Go and CMake that the examples require, which Debian 12 lacks.
+fn install_example_tools(root: &DebianRoot) {
+    let go = run_ok("go", &["env", "GOROOT"]);
+    run_ok("cp", &["-rL", go.trim(), text(&root.path.join("opt/go"))]);
+
+    let cmake = root.path.join("opt/cmake");
+    let create = ["create", "-y", "-q", "--override-channels", "-c", "conda-forge", "-p"];
+    run_ok("micromamba", &[&create[..], &[text(&cmake), "cmake=4.4"]].concat());
+
+    root.run_ok("ln -s /opt/go/bin/go /opt/cmake/bin/cmake /usr/bin");
 }
 
 fn assert_built_packages_work(home: &Path) {
@@ -66,6 +102,7 @@ fn assert_built_packages_work(home: &Path) {
     for block in examples::documented_commands("apt-get install") {
         user.run_ok(&block);
     }
+    install_example_tools(&user);
     user.run_ok(&examples::documented_commands("cp -r /usr/")[0]);
     user.boot(Network::Private);
     user.run_ok("apt-get install ./oxkeeper_*_all.deb ./oxkeeper-bin_*.deb");
