@@ -37,11 +37,6 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      # The collectors' tests need a newer Go than Debian's.
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          cache: false
       - run: sh .ci/soak --part ${{ matrix.part }}/${{ strategy.job-total }}
         # Leaves time to upload the logs.
         timeout-minutes: 285
