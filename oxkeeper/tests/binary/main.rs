@@ -22,6 +22,7 @@ mod quorum_certificates;
 mod released_files;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod restart;
+mod restored_watches;
 mod running_server;
 mod session_passwords;
 mod shell;

@@ -47,7 +47,7 @@ impl Session {
 }
 
 /// Sends a frame and reads one; `None` if the server closes the connection.
-fn exchange(stream: &mut TcpStream, request: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn exchange(stream: &mut TcpStream, request: &[u8]) -> Option<Vec<u8>> {
     stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], request].concat()).ok()?;
     let mut length = [0; 4];
     if let Err(error) = stream.read_exact(&mut length) {

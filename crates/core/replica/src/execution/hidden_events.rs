@@ -1,5 +1,6 @@
-//! The missed events of restored watches that an ACL hides from their client. A client may send
-//! SetWatches before its login is complete, so they are kept until a login permits them.
+//! The events of restored watches that an ACL hides from their client. A client may send SetWatches
+//! before its login is complete, so they are kept until a login permits them. An event is *missed*
+//! if it happened before the SetWatches, and *fired* if it happened afterwards.
 //!
 //! Each event keeps the ACL that hid it. The client thus gets what it would have got by logging in
 //! first, and a later change of the ACL reveals nothing.
@@ -17,8 +18,13 @@ const EVENT_BYTES: usize = 96;
 /// Events that wait for a login.
 #[derive(Debug, Default)]
 pub struct HiddenEvents {
-    /// By path and kind, so that a repeated SetWatches adds nothing.
+    /// The missed events by path and kind, so that a repeated SetWatches adds nothing.
     events: BTreeMap<(Box<str>, i32), (EventType, AclList)>,
+    /// The fired events, the oldest first.
+    fired: Vec<(EventType, Box<str>, AclList)>,
+    /// How many more fired events are kept: one for each restored one-time watch. Otherwise a
+    /// recursive watch would fill the memory of a client that never logs in.
+    pub(crate) fired_allowance: usize,
     bytes: usize,
     /// Whether an event was dropped.
     pub(crate) is_incomplete: bool,
@@ -34,13 +40,33 @@ impl HiddenEvents {
         }
     }
 
+    /// Keeps the events in these notification frames, which `acl` hides.
+    #[cold]
+    pub(crate) fn add_fired(&mut self, frames: &[u8], acl: &AclList) {
+        for (kind, path) in frame::notifications(frames).take(self.fired_allowance) {
+            self.fired_allowance -= 1;
+
+            let bytes = self.bytes + EVENT_BYTES + path.len();
+            if bytes > MAX_BYTES {
+                self.is_incomplete = true;
+            } else {
+                self.fired.push((kind, path.into(), acl.clone()));
+                self.bytes = bytes;
+            }
+        }
+    }
+
+    /// Adds the result of another SetWatches.
     pub(crate) fn append(&mut self, other: &Self) {
         self.is_incomplete |= other.is_incomplete;
+        self.fired_allowance = self.fired_allowance.saturating_add(other.fired_allowance);
         for ((path, _), (kind, acl)) in &other.events {
             self.add(*kind, path, acl);
         }
     }
 
+    /// Returns the missed events. The fired ones may have paths that the client must not learn, so
+    /// they are never separated from their ACLs.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (EventType, &str)> {
         self.events.iter().map(|((path, _), (kind, _))| (*kind, &**path))
     }
@@ -53,14 +79,17 @@ impl HiddenEvents {
         out: &mut Vec<u8>,
     ) {
         let mut permissions = PermissionCache::default();
-        self.events.retain(|(path, _), (kind, acl)| {
+        let mut try_send = |kind: EventType, path: &str, acl: &AclList| {
             let is_permitted = permissions.permits(schemes, acl, perms::READ, ids);
             if is_permitted {
-                frame::notification(out, -1, *kind, path);
+                frame::notification(out, -1, kind, path);
                 self.bytes -= EVENT_BYTES + path.len();
             }
-            !is_permitted
-        });
+            is_permitted
+        };
+
+        self.events.retain(|(path, _), (kind, acl)| !try_send(*kind, path, acl));
+        self.fired.retain(|(kind, path, acl)| !try_send(*kind, path, acl));
     }
 }
 

@@ -82,7 +82,7 @@ pub struct ReadContext<'a> {
     pub exceeded_limit: Option<ExceededLimit>,
     /// Set by the read if an ACL denies it, so that the caller can count and log that.
     pub denial: Option<Box<Denial>>,
-    /// Set by a SetWatches if ACLs hide missed events, so that the connection can keep them.
+    /// Set by a SetWatches if ACLs hide events or may do so, so that the connection can keep them.
     pub hidden_events: Option<Box<HiddenEvents>>,
 }
 
@@ -381,6 +381,13 @@ impl<'a> ReadContext<'a> {
         let relative_zxid = Zxid(request.relative_zxid);
         let missed =
             self.watches.with_locked(|w| w.set_watches(tree, &request, watcher, relative_zxid));
+
+        // The watches that are now registered may fire before the client has logged in.
+        let one_time = [&request.data_watches, &request.exist_watches, &request.child_watches];
+        let registered = one_time.into_iter().flatten().map(Vec::len).sum::<usize>() - missed.len();
+        if registered > 0 {
+            self.hidden_events.get_or_insert_default().fired_allowance += registered;
+        }
 
         // As in ZooKeeper, an event that the ACL hides from the client still consumes its watch. A
         // deleted znode has no ACL to check, so its event is always sent.

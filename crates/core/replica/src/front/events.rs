@@ -173,7 +173,13 @@ impl Front {
             };
             // A closed connection gets no events, because after a role change they may come from an
             // older tree that is catching up.
-            if connection.stage == Stage::Free || connection.is_closed_by_server || !may_read() {
+            if connection.stage == Stage::Free || connection.is_closed_by_server {
+                continue;
+            }
+            if !may_read() {
+                if let Some(hidden_events) = &mut connection.hidden_events {
+                    hidden_events.add_fired(&frames, &acl);
+                }
                 continue;
             }
 

@@ -2,9 +2,10 @@
 //! and a record. Large shared payloads can be left out as a [`SharedPart`] and sent without a copy.
 
 use oxkeeper_proto::code::STATE_SYNC_CONNECTED;
-use oxkeeper_proto::records::WatcherEvent;
-use oxkeeper_proto::{ErrorCode, EventType, Record, Write};
+use oxkeeper_proto::records::{ReplyHeader, WatcherEvent};
+use oxkeeper_proto::{ErrorCode, EventType, Reader, Record, Write};
 use oxkeeper_tree::shared::Shared;
+use std::borrow::Cow;
 
 /// xid of watch events.
 pub const NOTIFICATION_XID: i32 = -1;
@@ -102,6 +103,20 @@ pub fn notification(out: &mut Vec<u8>, zxid: i64, kind: EventType, path: &str) {
         WatcherEvent { kind: kind as i32, state: STATE_SYNC_CONNECTED, path: Some(path.into()) }
             .write(out);
     });
+}
+
+/// Returns the kind and the path of each frame that [`notification`] has written.
+pub(crate) fn notifications(frames: &[u8]) -> impl Iterator<Item = (EventType, Cow<'_, str>)> {
+    use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
+    const KINDS: [EventType; 4] = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
+
+    let mut reader = Reader::with_max_length(frames, i32::MAX);
+    std::iter::from_fn(move || {
+        let _length = reader.int().ok()?;
+        ReplyHeader::read(&mut reader).ok()?;
+        let event = WatcherEvent::read(&mut reader).ok()?;
+        KINDS.into_iter().find(|kind| *kind as i32 == event.kind).zip(event.path)
+    })
 }
 
 #[cfg(test)]
