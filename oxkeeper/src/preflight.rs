@@ -28,15 +28,15 @@ use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};
-use oxkeeper_kernel::{listeners, users};
+use oxkeeper_kernel::listeners;
+use oxkeeper_kernel::users::User;
 use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_server::preflight as start;
 use oxkeeper_store::Directories;
 use oxkeeper_store::store::integrity::find_rescue_snapshots;
 use report::code_of;
 use running::RunningServer;
-use std::fs::{self, Metadata};
-use std::os::unix::fs::MetadataExt as _;
+use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -74,21 +74,23 @@ fn with_warnings<T>(prefix: &'static str, check: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// Returns a file of the server's user, if this process is root and that user is not: the running
-/// server's, or else the owner of the data.
-fn server_user(data_dirs: &Directories, running: Option<&RunningServer>) -> Option<Metadata> {
-    let files = match running.and_then(RunningServer::replaced_process) {
-        // This is a link that belongs to the user of the process.
-        Some(process) => vec![fs::symlink_metadata(&process.directory)],
-        None => vec![fs::metadata(data_dirs.snapshots()), fs::metadata(&data_dirs.data)],
+/// Returns the server's user, if this process is root and that user is not: the running server's,
+/// or else the owner of the data.
+fn server_user(data_dirs: &Directories, running: Option<&RunningServer>) -> Option<User> {
+    let candidates = match running.and_then(RunningServer::replaced_process) {
+        Some(process) => vec![User::of_process(process.id)],
+        None => {
+            let owner_of = |path: &Path| fs::metadata(path).ok().map(|it| User::owner_of(&it));
+            vec![owner_of(&data_dirs.snapshots()), owner_of(&data_dirs.data)]
+        }
     };
-    let user = files.into_iter().flatten().find(|file| file.uid() != 0)?;
-    users::as_owner_of(&user, || ()).map(|()| user)
+    let user = candidates.into_iter().flatten().find(|user| user.uid != 0)?;
+    user.run(|| ()).map(|()| user)
 }
 
 /// Runs a check with the permissions of the server's `user`.
-fn as_user<T: Send>(user: Option<&Metadata>, check: impl Fn() -> T + Sync) -> T {
-    user.and_then(|user| users::as_owner_of(user, &check)).unwrap_or_else(check)
+fn as_user<T: Send>(user: Option<&User>, check: impl Fn() -> T + Sync) -> T {
+    user.and_then(|user| user.run(&check)).unwrap_or_else(check)
 }
 
 /// Returns the `-D` flags that are meant for the checked server. If `zookeeper.client.secure` is
@@ -196,7 +198,7 @@ fn check_startup(
     if let Some(config) = config {
         start::prepare(request, config);
         user = server_user(&config.directories(), running);
-        if let Some(uid) = user.as_ref().map(Metadata::uid) {
+        if let Some(uid) = user.as_ref().map(|user| user.uid) {
             report.note(&format!(
                 "permissions are tested as uid {uid}, which runs or owns the server"
             ));
@@ -234,12 +236,7 @@ fn check_startup(
 }
 
 /// Gives the verdict of a start on the data files.
-fn check_data(
-    report: &mut Report,
-    config: &ServerConfig,
-    user: Option<&Metadata>,
-    is_running: bool,
-) {
+fn check_data(report: &mut Report, config: &ServerConfig, user: Option<&User>, is_running: bool) {
     if !is_running {
         let check = || as_user(user, || oxkeeper_server::check_data(config));
         return report.add(with_warnings("a start would log: ", check));

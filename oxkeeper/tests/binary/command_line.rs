@@ -152,6 +152,31 @@ fn cleanup_fails_if_it_cannot_delete_an_old_file() {
 }
 
 #[test]
+fn preflight_as_root_uses_the_groups_of_the_running_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    if fs::metadata(directory).unwrap().uid() != 0 {
+        return;
+    }
+
+    // The server can read its configuration only through a group that `/etc/group` lacks.
+    let mut server = Server::prepare(directory, LOOPBACK_ONLY).unwrap();
+    assert!(Command::new("chown").args(["-R", "65534"]).arg(directory).status().unwrap().success());
+    let config = directory.join("zoo.cfg");
+    std::os::unix::fs::chown(&config, Some(0), Some(4242)).unwrap();
+    fs::set_permissions(&config, fs::Permissions::from_mode(0o640)).unwrap();
+
+    let mut start = Command::new("setpriv");
+    start.args(["--reuid=65534", "--regid=65534", "--groups=4242", crate::binary(), "zoo.cfg"]);
+    server.spawn(start.current_dir(directory)).unwrap();
+    wait_until("the server", || serves(server.address));
+
+    let output = command(directory, "preflight --offline ./zoo.cfg").output().unwrap();
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && report.contains("tested as uid 65534"), "{report}");
+}
+
+#[test]
 fn the_entrypoint_ignores_only_unrelated_variables_that_are_not_utf_8() {
     use std::os::unix::ffi::OsStrExt as _;
     use std::os::unix::process::CommandExt as _;

@@ -4,15 +4,46 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::thread;
 
-/// Runs `work` on a thread that has the credentials of a file's owner. Returns `None` if the
-/// credentials cannot be changed, as for any user but root, or without `cfg(linux_calls)`.
-pub fn as_owner_of<T: Send>(file: &Metadata, work: impl FnOnce() -> T + Send) -> Option<T> {
-    let groups = groups_of(file.uid()).unwrap_or_else(|| vec![file.gid()]);
-    thread::scope(|scope| {
-        let run = || switch_thread(file.uid(), &groups).then(work);
-        let thread = thread::Builder::new().spawn_scoped(scope, run).ok()?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+/// The ids that decide a user's file permissions.
+pub struct User {
+    /// The user id.
+    pub uid: u32,
+    /// The groups, the primary one first.
+    groups: Vec<u32>,
+}
+
+impl User {
+    /// Returns the owner of a file.
+    pub fn owner_of(file: &Metadata) -> Self {
+        let groups = groups_of(file.uid()).unwrap_or_else(|| vec![file.gid()]);
+        Self { uid: file.uid(), groups }
+    }
+
+    /// Returns the user of a process. systemd or a container runtime may have given it groups that
+    /// `/etc/group` does not list. Returns `None` if it has exited, or without Linux's `/proc`.
+    pub fn of_process(id: u32) -> Option<Self> {
+        let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
+        let ids = |key: &str| {
+            let values = status.lines().find_map(|line| line.strip_prefix(key))?;
+            values.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<u32>>>()
+        };
+
+        // The last id of these two lines is the one for file access.
+        let uid = ids("Uid:")?.pop()?;
+        let mut groups = vec![ids("Gid:")?.pop()?];
+        groups.extend(ids("Groups:")?);
+        Some(Self { uid, groups })
+    }
+
+    /// Runs `work` on a thread that has this user's credentials. Returns `None` if the credentials
+    /// cannot be changed, as for any user but root, or without `cfg(linux_calls)`.
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
+        thread::scope(|scope| {
+            let run = || switch_thread(self.uid, &self.groups).then(work);
+            let thread = thread::Builder::new().spawn_scoped(scope, run).ok()?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
 }
 
 /// Returns the groups of a local user, the primary one first. A static binary cannot ask other name

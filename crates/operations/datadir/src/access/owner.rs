@@ -2,7 +2,7 @@
 
 use super::{Owner, holds_data};
 use crate::Failure;
-use oxkeeper_kernel::users::as_owner_of;
+use oxkeeper_kernel::users::User;
 use oxkeeper_store::{Directories, names};
 use rustix::process::geteuid;
 use std::fs::{self, File};
@@ -25,7 +25,8 @@ impl Owner {
         };
 
         let uid = directory.uid();
-        let may_read = as_owner_of(&directory, || is_readable(source))
+        let may_read = User::owner_of(&directory)
+            .run(|| is_readable(source))
             .unwrap_or_else(|| fs::metadata(source.snapshots()).is_ok_and(|it| it.uid() == uid));
         if may_read {
             return Ok(Self::Directory);
