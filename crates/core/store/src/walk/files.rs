@@ -45,8 +45,10 @@ pub struct Files {
     pub record: BackupRecord,
     /// Whether the history is that of a standalone server, which commits whatever it logs.
     pub is_standalone: bool,
+    /// Whether a ZooKeeper member has run since `oxkeeper.epochs` was written.
+    pub has_zookeeper_run: bool,
     /// Whether `oxkeeper.backup` exists, but is corrupt or unreadable.
-    is_end_unknown: bool,
+    pub is_end_unknown: bool,
 }
 
 impl Files {
@@ -87,6 +89,7 @@ impl Files {
             logs: Vec::new(),
             record: BackupRecord::default(),
             is_standalone: false,
+            has_zookeeper_run: false,
             is_end_unknown: false,
         }
     }
@@ -179,6 +182,7 @@ impl Files {
             // ZooKeeper does not update the record, and may have truncated or replaced the history.
             let is_current = !matches!(self.read(names::ACCEPTED_EPOCH, parse_epoch),
                 Stored::Valid(accepted) if epochs.has_zookeeper_run(Some(accepted)));
+            self.has_zookeeper_run = !is_current;
             self.is_standalone = is_current && epochs.is_new && epochs.server.is_none();
             self.record.committed = epochs.last_committed.filter(|_| is_current).map(|it| it.zxid);
             self.record.epoch_starts = epochs.epoch_starts;

@@ -18,12 +18,7 @@ use std::ops::ControlFlow;
 
 /// Returns whether the backup has persistent znodes, and is no kin of the source.
 pub(super) fn has_lost_data(backup: &Files, source: &Files) -> Result<bool, Failure> {
-    let is_shared = |start: &Milestone| {
-        start.zxid > Zxid::ZERO
-            && start.mark != Mark::UNKNOWN
-            && source.record.epoch_starts.list().contains(start)
-    };
-    if backup.record.epoch_starts.list().iter().any(is_shared) {
+    if shares_epoch_mark(backup, source)? {
         return Ok(false);
     }
 
@@ -40,6 +35,28 @@ pub(super) fn has_lost_data(backup: &Files, source: &Files) -> Result<bool, Fail
         if is_kin { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     Ok(!is_kin)
+}
+
+/// Returns whether both have recorded the same first transaction of an epoch. ZooKeeper does not
+/// update that record, so after a rollback it can outlast the data that it describes.
+fn shares_epoch_mark(backup: &Files, source: &Files) -> Result<bool, Failure> {
+    let starts = source.record.epoch_starts.list();
+    let is_shared = |start: &Milestone| {
+        start.zxid > Zxid::ZERO && start.mark != Mark::UNKNOWN && starts.contains(start)
+    };
+    if source.has_zookeeper_run || !backup.record.epoch_starts.list().iter().any(is_shared) {
+        return Ok(false);
+    }
+
+    // A standalone ZooKeeper writes no epoch files, but it repeats the first zxid after a loss.
+    let mut is_contradicted = false;
+    walk(source, source.base_zxid(), &mut |step| {
+        let Step::Record(at, record) = step else { return ControlFlow::Continue(()) };
+        let mark = Mark::of(record.payload);
+        is_contradicted = starts.iter().any(|it| it.zxid == at.zxid && it.mark.differs(mark));
+        ControlFlow::Break(())
+    })?;
+    Ok(!is_contradicted)
 }
 
 /// Returns the zxid and time of the latest transactions, and of those that have created the znodes

@@ -92,3 +92,32 @@ fn a_member_that_waits_for_its_leaders_data_is_no_loss() {
     loss::check(&backup).unwrap();
     assert_eq!(build(&backup, Point::End).unwrap().zxid, Zxid(25));
 }
+
+#[test]
+fn epoch_marks_that_outlast_the_data_under_zookeeper_are_no_kinship() {
+    for epoch in [0, 5] {
+        let scratch = tempfile::tempdir().unwrap();
+        let data = Directories::single(scratch.path().join("data"));
+        let backup = scratch.path().join("backup");
+        Server::start(&data, 0).create(20);
+        // The next start records the first transaction.
+        drop(Server::start(&data, 20));
+        back_up(&data, &backup);
+        let record = data.snapshots().join("oxkeeper.epochs");
+        let outdated = fs::read_to_string(&record).unwrap();
+        assert!(outdated.contains("begin 1 "), "{outdated}");
+
+        fs::remove_dir_all(&data.data).unwrap();
+        let mut server = Server::start(&data, 100);
+        server.tree.set_last_zxid(Zxid::new(epoch, 0));
+        server.create(30);
+        drop(server);
+        fs::write(&record, outdated).unwrap();
+        if epoch > 0 {
+            fs::write(data.snapshots().join("acceptedEpoch"), epoch.to_string()).unwrap();
+        }
+
+        back_up(&data, &backup);
+        assert_eq!(loss::unacknowledged(&backup), [backup.join("earlier-1")]);
+    }
+}
