@@ -84,7 +84,9 @@ pub struct Backup {
     is_awaiting_data: bool,
     /// The snapshot and the last zxid that [`Backup::verify`] has accepted.
     verified: Option<(Zxid, Zxid)>,
-    lock: oxkeeper_store::disk::Lock,
+    /// Messages from opening the target, which the first pass reports.
+    warnings: Vec<String>,
+    _lock: oxkeeper_store::disk::Lock,
 }
 
 /// The result of a pass.
@@ -150,13 +152,24 @@ impl Backup {
             }
         }
 
-        let Files { mut record, snapshots, .. } = files_of(&Directories::single(&backup))?;
-        let written_record = record.clone();
-        record.daily.retain(|daily| snapshots.iter().any(|file| file.zxid == daily.snapshot));
+        let files = files_of(&Directories::single(&backup))?;
+        let mut record = files.record.clone();
+        record.daily.retain(|daily| files.snapshots.iter().any(|file| file.zxid == daily.snapshot));
+
+        let mut warnings = Vec::from_iter(lock.warning.clone());
+        if files.is_end_unknown {
+            record.daily = retention::infer_daily_states(&files);
+            warnings.push(format!(
+                "{} is corrupt or unreadable. It is written again, and the first snapshot of each \
+                 day counts as a daily state",
+                target.join(names::BACKUP_RECORD).display()
+            ));
+        }
 
         Ok(Self {
             record,
-            written_record,
+            written_record: files.record,
+            warnings,
             source_committed: None,
             kin_files: None,
             is_awaiting_data: false,
@@ -173,7 +186,7 @@ impl Backup {
             reported: BTreeSet::new(),
             has_warned_of_loss: false,
             has_met_repair: false,
-            lock,
+            _lock: lock,
         })
     }
 
@@ -197,7 +210,7 @@ impl Backup {
         progress: OnProgress<'_>,
     ) -> Result<Pass, Failure> {
         let mut pass = Pass::default();
-        let mut warnings = Vec::from_iter(self.lock.warning.take());
+        let mut warnings = std::mem::take(&mut self.warnings);
         self.with_room(retain, &mut warnings, |this| this.copy(retain, &mut pass, progress))?;
         pass.notes.append(&mut warnings);
 
@@ -262,7 +275,11 @@ impl Backup {
         let corrupt_logs = self.corrupt_logs.values().map(|log| log.last);
         let corrupt_snapshots =
             self.corrupt_snapshots.keys().filter_map(|it| names::snapshot_zxid(it));
-        let known = [copied, source.record.end, missing_log.as_ref().map(|(log, _)| *log)];
+        // Even an empty log proves by its name that the previous transaction of its epoch existed.
+        let newest_log = source.logs.last().filter(|log| log.zxid.counter() > 1);
+        let before_newest_log = newest_log.map(|log| Zxid(log.zxid.0 - 1));
+        let missing = missing_log.as_ref().map(|(log, _)| *log);
+        let known = [copied, source.record.end, before_newest_log, missing];
         let end = corrupt_logs.chain(corrupt_snapshots).chain(known.into_iter().flatten()).max();
         let committed = source.record.committed.max(copied.filter(|_| source.is_standalone));
         pass.is_complete = pass.through.is_some() && pass.through >= end.max(committed);

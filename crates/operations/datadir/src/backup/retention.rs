@@ -14,7 +14,7 @@ use oxkeeper_store::walk::{DataFile, Files, Step};
 use oxkeeper_store::{names, snapshot};
 use std::io;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 const DAY_MS: i64 = 86_400_000;
@@ -143,6 +143,26 @@ impl Backup {
     }
 }
 
+/// Returns daily states for a backup whose record is lost: the first snapshot of each day, with the
+/// log that follows it. Otherwise the next retention would delete them all.
+pub(super) fn infer_daily_states(files: &Files) -> Vec<DailyState> {
+    let mut states = Vec::new();
+    for file in &files.snapshots {
+        if let Some(time_ms) = modified_ms(&files.snapshot_path(file)) {
+            let day = time_ms.div_euclid(DAY_MS);
+            states.push(DailyState { day, snapshot: file.zxid, end: file.zxid.next() });
+        }
+    }
+    states.dedup_by_key(|state| state.day);
+    states
+}
+
+/// Returns the mtime of a file, in milliseconds since 1970.
+fn modified_ms(path: &Path) -> Option<i64> {
+    let modified = path.metadata().and_then(|it| it.modified()).ok()?;
+    Some(modified.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64)
+}
+
 /// Returns the time of the first state that a snapshot can restore; `None` if there is none.
 fn first_time_ms(files: &Files, file: &DataFile) -> Option<i64> {
     let path = files.snapshot_path(file);
@@ -163,7 +183,5 @@ fn first_time_ms(files: &Files, file: &DataFile) -> Option<i64> {
     // A snapshot that is not fuzzy has the state from when it was written. `--to-time` never
     // restores the empty one.
     let is_usable = exact <= file.zxid && (file.zxid > Zxid::ZERO || logged_ms.is_none());
-    let written = path.metadata().and_then(|it| it.modified()).ok().filter(|_| is_usable);
-    let written_ms = written.and_then(|it| Some(it.duration_since(UNIX_EPOCH).ok()?.as_millis()));
-    logged_ms.into_iter().chain(written_ms.map(|ms| ms as i64)).min()
+    logged_ms.into_iter().chain(modified_ms(&path).filter(|_| is_usable)).min()
 }

@@ -183,3 +183,18 @@ fn a_backup_copies_the_logs_before_a_missing_one_and_fails() {
     assert!(failure.message.contains("log.6"), "{failure}");
     assert_eq!(refusal(&target).1, Zxid(5));
 }
+
+#[test]
+fn a_gap_before_an_empty_last_log_fails_the_backup() {
+    let scratch = tempfile::tempdir().unwrap();
+    let backup = scratch.path().join("backup");
+    let (server, data) = three_logs(scratch.path());
+    drop(server);
+    truncate(&data.logs().join("log.b"), 4);
+    fs::write(data.logs().join("log.15"), "").unwrap();
+
+    let mut running = Backup::open(data.clone(), &backup).unwrap();
+    running.pass(None).unwrap();
+    assert!(running.verify(&|_| {}).unwrap_err().message.contains("--to-zxid 0xe"));
+    assert_eq!(refusal(&backup).1, Zxid(14));
+}

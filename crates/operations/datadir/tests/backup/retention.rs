@@ -6,7 +6,9 @@ use oxkeeper_datadir::backup::Backup;
 use oxkeeper_datadir::restore::Point;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::Directories;
+use std::fs::{self, File};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -80,4 +82,29 @@ fn a_deleted_end_of_an_epoch_is_a_gap_even_if_digests_are_ignored() {
     let point = Point::Zxid(Zxid::new(1, 2));
     let built = oxkeeper_datadir::restore::build(&from, point, true, &super::NumericCalendar);
     assert!(built.err().unwrap().message.contains("--to-zxid 0x5"));
+}
+
+#[test]
+fn daily_states_survive_a_corrupt_record() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) =
+        (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
+    let mut server = Server::start(&data, 0);
+    for day in [10, 11] {
+        one_day(&mut server, &data, &backup, day);
+    }
+    for (name, day) in [("snapshot.0", 10), ("snapshot.32", 11)] {
+        let file = File::open(backup.join("version-2").join(name)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_hours(24 * day)).unwrap();
+    }
+
+    fs::write(backup.join("version-2/oxkeeper.backup"), "").unwrap();
+    let mut reopened = Backup::open(data.clone(), &backup).unwrap();
+    let notes = reopened.pass(Some(3)).unwrap().notes;
+    assert!(notes.concat().contains("oxkeeper.backup is corrupt"), "{notes:?}");
+    reopened.retain(Retention { snapshots: 3, days: 3 }, &mut Vec::new()).unwrap();
+
+    for zxid in [5, 55, 100] {
+        assert_eq!(build(&backup, Point::Zxid(Zxid(zxid))).unwrap().zxid, Zxid(zxid));
+    }
 }
