@@ -125,18 +125,25 @@ fn init_ssl_requires_the_host_name_unless_the_callers_ca_is_the_issuer() {
     let program = compile("static_tls.cc", Threading::Multi, Implementation::Oxkeeper, &[]);
     let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
 
+    // The system's bundle has the server's CA among others.
+    let bundle = secure.files.path.join("bundle.pem");
+    let read = |name| std::fs::read_to_string(key_store_path(name)).expect("a file");
+    std::fs::write(&bundle, read("ca.pem") + &read("client.crt")).expect("a file");
+
     // The certificate lacks 127.0.0.2. With `client.crt`, only the system trusts its CA.
     for (host, ca_file, expected) in [
         ("127.0.0.2", "ca.pem", "connected, connected"),
         ("127.0.0.1", "client.crt", "connected, connected"),
         ("localhost", "client.crt", "connected, connected"),
         ("127.0.0.2", "client.crt", "the certificate is not for 127.0.0.2"),
+        ("localhost", &bundle.to_string_lossy(), "connected, connected"),
+        ("127.0.0.2", &bundle.to_string_lossy(), "the certificate is not for 127.0.0.2"),
     ] {
         let log = secure.files.path.join("output");
         let output = std::fs::File::create(&log).expect("a file");
         let mut command =
             command_with_library(&program.path, Threading::Multi, Implementation::Oxkeeper);
-        command.current_dir(key_store_path("")).env("SSL_CERT_FILE", key_store_path("ca.pem"));
+        command.current_dir(key_store_path("")).env("SSL_CERT_FILE", &bundle);
         command.arg(format!("{host}:{}", secure.tls_port)).arg(format!("{ca_file},client.pem"));
         command.stdout(output.try_clone().expect("a file")).stderr(output);
 
