@@ -77,7 +77,7 @@ use oxkeeper_store::disk::{Disk as _, OpenMode, end_of_data};
 use oxkeeper_store::{DiskRef, OpenOptions};
 use oxkeeper_zab::{
     Config, DroppedProposals, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet,
-    Role, Sid, SyncJob, SyncPlan, lease,
+    PeerStep, Role, Sid, SyncJob, SyncPlan, lease,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -146,6 +146,8 @@ struct Host {
     is_port_blocked: bool,
     /// Its connection attempts to such ports.
     pending_connects: Vec<(LinkId, Sid, LearnerPort)>,
+    /// The steps that its member has asked for, behind the one that is being executed.
+    pending_steps: VecDeque<PeerStep>,
     /// The servers that it has tried to join without serving under them since, each with the time
     /// of the last attempt.
     unjoined: BTreeMap<Sid, u64>,
@@ -224,6 +226,7 @@ impl Host {
             listening_ports: Vec::new(),
             is_port_blocked: false,
             pending_connects: Vec::new(),
+            pending_steps: VecDeque::new(),
             unjoined: BTreeMap::new(),
             contact: LeaderContact::default(),
             paused_until_ms: 0,
@@ -799,7 +802,12 @@ impl Cluster {
         if !serves {
             self.oracle.note_not_serving(host);
         }
-        for step in steps {
+
+        // A step may give the member an input, and so lead here again. The new steps then wait for
+        // the older ones, or packets would change places on a link.
+        let has_older_steps = !self.hosts[host].pending_steps.is_empty();
+        self.hosts[host].pending_steps.extend(steps);
+        while !has_older_steps && let Some(step) = self.hosts[host].pending_steps.pop_front() {
             self.execute(host, step);
         }
 

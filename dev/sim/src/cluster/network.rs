@@ -2,7 +2,7 @@
 
 use super::*;
 use oxkeeper_zab::packet::{LeaderFlags, RequestData, WANTS_TO_LEAD, decode_touched};
-use oxkeeper_zab::{PacketKind, PeerStep, Suspicion};
+use oxkeeper_zab::{PacketKind, Suspicion};
 
 impl Link {
     pub(super) fn in_transit(&mut self, direction: usize) -> &mut InTransit<Vec<u8>> {

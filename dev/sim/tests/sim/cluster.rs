@@ -79,6 +79,13 @@ fn invariants_hold_under_random_faults() {
     run_seeds(env_number("OXKEEPER_SEED").unwrap_or(1), FEW_SEEDS, None);
 }
 
+/// With this seed, a follower forwards requests before and after it dials a probe.
+#[test]
+fn requests_keep_their_order_around_a_dial() {
+    let sum = run_seeds(12_718_030, 1, None);
+    assert!(sum[Counter::Acknowledged] > 0, "{sum:?}");
+}
+
 #[test]
 fn power_cuts_during_and_after_repairs_lose_nothing() {
     let mut faults = ClusterFaults::default();
