@@ -23,7 +23,8 @@ pub struct Outcome {
 pub fn short_lived_java(subject: Subject) -> Command {
     let mut command = jdk_command("java");
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]);
-    command.arg(shared_classes::option(subject));
+    // A JVM that runs a source file cannot use the archive, and would say so in the output.
+    command.args(["-Xlog:disable", &shared_classes::option(subject)]);
     command
 }
 
