@@ -53,7 +53,9 @@ impl Cluster {
         let libraries = String::from_utf8_lossy(&libraries);
         let libraries = libraries.split_whitespace().filter_map(|field| field.strip_prefix('/'));
         let libraries = libraries.map(|name| (Path::new("/").join(name), name));
-        for (file, name) in libraries.chain([(binary, "usr/bin/oxkeeper")]) {
+        // Only the loader's cache knows a library outside the standard directories.
+        let cache = ("/etc/ld.so.cache".into(), "etc/ld.so.cache");
+        for (file, name) in libraries.chain([cache, (binary, "usr/bin/oxkeeper")]) {
             // A file that this process writes stays open in the children of other tests for a
             // moment, and cannot be run then.
             run_ok(Command::new("install").arg("-D").arg(file).arg(image.join(name)));
