@@ -58,7 +58,15 @@ fn reasons_for_waiting(
         drafts.push(draft.for_member(*sid));
     }
 
-    if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
+    // Voters that refuse this server for its id also close its election connections. They seem
+    // missing, but each new connection shows that they run.
+    let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
+    let is_refused = matches!(obstacle, Some(Obstacle::RejectedByLeader(sid))
+    if ensemble.contacts.get(&sid).is_some_and(|contact| {
+        !contact.is_connected && age_ms(facts, contact.changed_ms) <= grace_period_ms(facts)
+    }));
+
+    if !is_refused && !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
         let message = format!("no quorum: {} missing", servers_are(&missing));
         let remedy = no_quorum_remedy(ensemble);
@@ -71,8 +79,7 @@ fn reasons_for_waiting(
     let is_outdated = |obstacle: &Obstacle| {
         !matches!(obstacle, Obstacle::UnheardVoter(_)) && obstacle.member().is_some_and(may_be_gone)
     };
-    let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
-    if let Some(obstacle) = obstacle.filter(|obstacle| !is_outdated(obstacle)) {
+    if let Some(obstacle) = obstacle.filter(|obstacle| is_refused || !is_outdated(obstacle)) {
         let draft =
             DraftFinding::new(kind_of(obstacle), severity, obstacle.problem(), obstacle.remedy());
         drafts.push(DraftFinding { member: obstacle.member(), ..draft });

@@ -505,6 +505,21 @@ fn starting_voter_reports_no_quorum_only_after_the_grace_period() {
 }
 
 #[test]
+fn refusal_is_reported_while_the_leader_closes_each_new_election_link() {
+    let closed = |seconds: u64| {
+        changed(member(Role::Looking), |_, ensemble| {
+            let contact =
+                PeerContact { changed_ms: seconds_ago(seconds), ..PeerContact::default() };
+            ensemble.contacts.values_mut().for_each(|it| *it = contact.clone());
+            let obstacle = Some(Obstacle::RejectedByLeader(Sid(3)));
+            ensemble.waiting = Some(Waiting { step: JoinStep::Electing, obstacle });
+        })
+    };
+    assert_eq!(found(&closed(0))[0], (Kind::LinkRefused, Severity::Critical, Some(3)));
+    assert_eq!(found(&closed(20)), [(Kind::NoQuorum, Severity::Critical, None)]);
+}
+
+#[test]
 fn unreachable_leader_is_reported_only_while_its_election_link_is_up() {
     let blocked = changed(member(Role::Looking), |_, ensemble| {
         ensemble.contacts.values_mut().for_each(|one| one.last_contact_ms = Some(seconds_ago(1)));
