@@ -1,6 +1,6 @@
 //! The table of subcommands, from which arguments, help, completions and manual pages are made.
-//! [`arguments`] declares what each one takes, and [`actions`] and [`backup`] call the libraries
-//! that do the work.
+//! [`arguments`] declares what each one takes, and the other modules call the libraries that do
+//! the work.
 //!
 //! A server whose configuration file has the name of a subcommand is started with
 //! `oxkeeper server <name>` or `./<name>`.
@@ -8,6 +8,8 @@
 mod actions;
 mod arguments;
 mod backup;
+mod discard;
+mod restore;
 
 use crate::common::output::to_exit_code;
 use crate::common::security;
@@ -97,7 +99,13 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "restore",
         about: "Restore a backup, optionally to a point in time",
         arguments: arguments::restore,
-        run: Run::Parsed(backup::restore_backup),
+        run: Run::Parsed(restore::run),
+    },
+    Subcommand {
+        name: "discard",
+        about: "Set a stopped member's data aside, so that it gets the leader's",
+        arguments: arguments::discard,
+        run: Run::Parsed(discard::run),
     },
     Subcommand {
         name: "cleanup",

@@ -468,7 +468,7 @@ pub(super) fn restore(command: Command) -> Command {
             path_option(
                 "config",
                 "ZOO.CFG",
-                "Read the target dataDir and dataLogDir from this file",
+                "Read the target dataDir, dataLogDir and members from this file",
             )
             .conflicts_with_all(["to", "log-dir"]),
         )
@@ -512,7 +512,7 @@ pub(super) fn restore(command: Command) -> Command {
         .arg(
             switch(
                 "keep-sessions",
-                "Keep the sessions. Their clients do not notice that locks and data have changed",
+                "Keep the sessions, and copy a survivor's session key. Their clients do not notice that locks and data have changed",
             )
             .conflicts_with("expire-sessions"),
         )
@@ -520,13 +520,24 @@ pub(super) fn restore(command: Command) -> Command {
             option(
                 "bump-epoch",
                 "N",
-                "Add N to the epoch, so that clients that saw later zxids can connect",
+                "Add N to the epoch, or 0 for none, instead of letting the server choose it. \
+                 ZooKeeper needs this to accept clients that saw later zxids",
             )
             .value_parser(value_parser!(u32).range(..=1_000_000)),
         )
+        .arg(switch(
+            "new-members",
+            "Use the configured server list instead of the recorded one, a pending \
+             reconfiguration and /zookeeper/config",
+        ))
+        .arg(option(
+            "expect",
+            "FINGERPRINT",
+            "Write nothing unless the state and the voters are those of an earlier restore",
+        ))
         .arg(
             switch("check", "Verify that the backup can be restored, and write nothing")
-                .conflicts_with_all(["to", "config", "member", "move-aside"]),
+                .conflicts_with_all(["to", "config", "member", "move-aside", "new-members", "expect"]),
         )
         .arg(switch("ignore-digests", "Restore despite a digest mismatch or a fuzzy snapshot"))
         .after_help(
@@ -534,6 +545,10 @@ pub(super) fn restore(command: Command) -> Command {
              points. A time after its end restores the newest state, with a warning. Run as root, \
              restore gives each new file the owner and group of its parent directory.",
         )
+}
+
+pub(super) fn discard(command: Command) -> Command {
+    command.arg(path_option("config", "ZOO.CFG", "The member's configuration").required(true))
 }
 
 pub(super) fn cleanup(command: Command) -> Command {

@@ -1,18 +1,16 @@
-//! `oxkeeper backup` and `oxkeeper restore`. [`crate::download`] takes backups over the network.
+//! `oxkeeper backup`. [`crate::download`] takes backups over the network.
 
-use super::actions::{directories, path, text, zxid};
-use crate::common::calendar::LocalZone;
-use crate::common::locate::{self, directories_of};
+use super::actions::{directories, path, text};
+use crate::common::locate::directories_of;
 use crate::common::point_in_time;
 use crate::download;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::terminal::progress::Progress;
-use oxkeeper_datadir::{Calendar as _, Retention, backup, loss, restore};
+use oxkeeper_datadir::{Retention, backup, loss};
 use oxkeeper_store::Directories;
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -215,7 +213,7 @@ impl Run<'_> {
     }
 }
 
-fn print_notes(notes: impl IntoIterator<Item = impl Display>) {
+pub(super) fn print_notes(notes: impl IntoIterator<Item = impl Display>) {
     for note in notes {
         eprintln!("{note}");
     }
@@ -232,147 +230,14 @@ fn print_pass(pass: &backup::Pass) -> io::Result<()> {
     io::stdout().flush()
 }
 
-pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
-    let target = server_directories(matches, "to")?;
-    if let Some(to) = &target
-        && matches.get_flag("if-empty")
-        && restore::has_data(to)?
-    {
-        say!("Restore skipped: {} already contains data", to.data.display());
-        return Ok(0);
-    }
-
-    let local = LocalZone::new();
-    let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
-    let point = restore_point(matches, &local)?;
-    check_is_unambiguous(&from.data)?;
-    let ignores_digests = matches.get_flag("ignore-digests");
-    let progress = Progress::bytes("Restoring");
-    let add = |bytes| progress.add(bytes);
-    let mut restored = restore::build_with_progress(&from, point, ignores_digests, &local, &add)?;
-    drop(progress);
-
-    print_notes(&restored.notes);
-    if !ignores_digests {
-        restored.check_unverified_digests()?;
-    }
-
-    let at =
-        restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
-    say!(
-        "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
-         digests verified",
-        restored.zxid,
-        // `node_count` counts the root twice, as in Java.
-        restored.tree.node_count() - 1,
-        restored.tree.session_count(),
-        restored.tree.digest(),
-        restored.snapshot,
-        restored.transactions,
-        restored.digests_matched
-    );
-
-    if let Some(target) = target {
-        write_restored(matches, &mut restored, &target)?;
-    }
-    Ok(0)
-}
-
-/// Refuses a backup with an unacknowledged loss. Zxids and times may occur in both of its states.
-fn check_is_unambiguous(backup: &Path) -> Result<(), Failure> {
-    let kept = loss::unacknowledged(backup);
-    if kept.is_empty() {
-        return Ok(());
-    }
-
-    // Each offered command is the user's own, with another `--from`.
-    let mut others = String::new();
-    let mut arguments = std::env::args_os().skip_while(|argument| argument != "restore").skip(1);
-    while let Some(argument) = arguments.next() {
-        let argument = argument.to_string_lossy();
-        if argument == "--from" {
-            arguments.next();
-        } else if !argument.starts_with("--from=") {
-            others += &format!(" {}", loss::shell_word(&argument));
-        }
-    }
-
-    let mut message = format!(
-        "{} has unrelated states, because its server has lost its data or was replaced. Choose one:",
-        backup.display()
-    );
-    let choices = kept.into_iter().map(|path| ("before", path));
-    for (side, path) in choices.chain([("after", loss::newest_state(backup))]) {
-        let path = loss::shell_word(&path.to_string_lossy());
-        message +=
-            &format!("\nThe state {side} the loss:\n  oxkeeper restore --from {path}{others}");
-    }
-    Err(Failure::unexpected(message))
-}
-
-fn restore_point(matches: &ArgMatches, local: &LocalZone) -> Result<restore::Point, Failure> {
-    Ok(match (text(matches, "to-zxid"), text(matches, "to-time")) {
-        (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
-        (_, Some(text)) => {
-            let time_ms = point_in_time::parse_time_ms(text, local, point_in_time::now_ms())
-                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?;
-            if let Some(note) = point_in_time::assumed_zone_note(text, time_ms, local) {
-                eprintln!("{note}");
-            }
-            restore::Point::Time(time_ms)
-        }
-        _ => restore::Point::End,
-    })
-}
-
-/// Applies the options that change the restored state, and writes it to a server's directories.
-fn write_restored(
-    matches: &ArgMatches,
-    restored: &mut restore::Restored,
-    target: &Directories,
-) -> Result<(), Failure> {
-    let session_count = restored.tree.session_count();
-    let expires_sessions = !matches.get_flag("keep-sessions");
-    if expires_sessions {
-        restored.expire_sessions();
-    }
-    if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
-        restored.bump_epoch(epochs)?;
-    }
-
-    let is_member = matches.get_flag("member")
-        || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
-    let allowed =
-        restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
-
-    // The caller has printed the earlier notes. Only the notes from writing are printed below.
-    restored.notes.clear();
-    let progress = Progress::step("Writing and verifying the snapshot");
-    let written = restore::write(restored, target, allowed)?;
-    drop(progress);
-
-    print_notes(&restored.notes);
-    print_notes(restore::owner_warning(&written, target));
-    if expires_sessions && session_count > 0 {
-        say!(
-            "Expired {session_count} sessions, and removed their ephemeral znodes; the digest is now {:#x}",
-            restored.tree.digest()
-        );
-    }
-    say!("Restored and verified: {}", written.display());
-    Ok(())
-}
-
 /// Returns a server's directories: those in the zoo.cfg of `--config`, or else the values of the
 /// option `name` and of `--log-dir`. Returns `None` if neither `--config` nor `name` is given.
-fn server_directories(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
+pub(super) fn server_directories(
+    matches: &ArgMatches,
+    name: &str,
+) -> Result<Option<Directories>, Failure> {
     match (path(matches, "config"), path(matches, name)) {
         (Some(config), _) => directories_of(config).map(Some),
         (None, data) => Ok(data.map(|data| directories(Some(data), path(matches, "log-dir")))),
     }
-}
-
-/// Whether a configuration belongs to a member of an ensemble.
-fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
-    Ok(locate::read_partial_config(file)?.is_member)
 }

@@ -41,7 +41,13 @@ pub(crate) fn run(
     last_served.record(&dispatcher.services);
     stamps::read_backups(&dispatcher.services);
 
+    let mut has_served = false;
     loop {
+        if !has_served && dispatcher.core().peer().is_serving() {
+            has_served = true;
+            unpoisoned(dispatcher.services.store.lock()).remove_restore_marker();
+        }
+
         let is_periodic = match wait(dispatcher, files, requests, &mut leader_snapshot) {
             Ok(()) => false,
             Err(RecvTimeoutError::Timeout) => true,

@@ -16,12 +16,13 @@ use oxkeeper_ledger::{
     accept_known_mismatch,
 };
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
-use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
+use oxkeeper_proto::{Bump, Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::wire::request::Now;
+use oxkeeper_store::disk::is_no_space;
 use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{Corrupt, Disk, DiskRef, LogHandoff, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree};
-use oxkeeper_zab::Tail;
+use oxkeeper_zab::{Tail, bumped_epoch};
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
@@ -189,11 +190,43 @@ pub(crate) fn recover_on(
     // none gets one before its next transaction (`snapshot-before-log`). No transaction records the
     // deletion of the orphans, so only a snapshot makes it durable
     // (`snapshot-after-unlogged-delete`). A dry run would hold that snapshot in memory.
+    let to_failure = || Failure::with_context("cannot write the initial snapshot");
     if needs_first_snapshot || (!orphaned.is_empty() && recovered.disk.is_real()) {
-        write_startup_snapshot(config, &mut recovered, &recorder)
-            .map_err(Failure::with_context("cannot write the initial snapshot"))?;
+        write_startup_snapshot(config, &mut recovered, &recorder).map_err(to_failure())?;
+    }
+    if config.ensemble.is_none() && applied.is_none() && recovered.disk.is_real() {
+        bump_epoch(config, &mut recovered, &recorder, now).map_err(to_failure())?;
     }
     Ok(recovered)
+}
+
+/// Moves a restored standalone server to a later epoch, so that clients that saw later zxids can
+/// connect. The server has no epoch files, so a snapshot makes that epoch durable.
+fn bump_epoch(
+    config: &ServerConfig,
+    recovered: &mut Recovered,
+    recorder: &Recorder,
+    now: Now,
+) -> io::Result<()> {
+    let marker = recovered.store.restore_marker().filter(|marker| marker.bump == Bump::Always);
+    let restored = recovered.tree.last_zxid();
+    let bumped = marker.map(|marker| Zxid::new(bumped_epoch(marker, now.wall_ms), 0));
+    let Some(zxid) = bumped.filter(|zxid| *zxid > restored) else { return Ok(()) };
+
+    info!("Restored to zxid {restored}; continuing after zxid {zxid}");
+    recovered.tree.set_last_zxid(zxid);
+    match write_startup_snapshot(config, recovered, recorder) {
+        // A server must start on a full disk, to serve reads.
+        Err(error) if is_no_space(&error) => {
+            warn!(
+                "Cannot raise the epoch after the restore: {error}. Restart the clients that are \
+                 refused because they have seen a later zxid than {restored}"
+            );
+            recovered.tree.set_last_zxid(restored);
+            Ok(())
+        }
+        written => written,
+    }
 }
 
 /// Builds the tree from a snapshot and the later transactions.

@@ -50,6 +50,8 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let (since_ms, leader_changes_ms) = observations.service_history();
     let protection = core.peer().session_protection(now.mono_ms);
     let key_record = core.peer().session_key();
+    let undone_restore = observations.replacements.undone_restore(core.peer());
+    let has_too_few_with_data = core.peer().has_too_few_with_data(now.mono_ms);
     drop(core);
 
     let tree = dispatcher.tree();
@@ -91,6 +93,8 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         digest_mismatch: observations.replacements.mismatch().map(|it| it.zxid),
         is_mismatch_recorded: observations.replacements.mismatch().is_some_and(|it| it.is_recorded),
         replaced_data: observations.replacements.last(),
+        undone_restore,
+        has_too_few_with_data,
         connection_limits: observations
             .refused_connections
             .reached_limits(now.mono_ms, sees_clients),

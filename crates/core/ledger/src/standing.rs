@@ -3,6 +3,7 @@
 
 use log::warn;
 use oxkeeper_proto::{EpochStarts, MismatchRun};
+use oxkeeper_store::recovery::evidence::DataLoss;
 use oxkeeper_store::{EpochError, Evidence, StartupFindings, Store};
 use oxkeeper_zab::{DurableState, Sid};
 
@@ -47,6 +48,8 @@ pub fn load_durable_state(
         is_copy: epochs.is_copy,
         last_mark: logged.last.mark,
         last_committed: epochs.last_committed,
+        restore: store.restore_marker().cloned(),
+        wall_offset_ms: 0,
         // `oxkeeper.epochs` lists the epochs up to the snapshot, and the log shows the later ones.
         epoch_starts: EpochStarts::joined(
             epochs.epoch_starts,
@@ -72,12 +75,13 @@ pub fn load_durable_state(
 
 fn warn_of_evidence(evidence: Evidence) {
     match evidence {
+        Evidence::Loss(DataLoss::Discarded) => {
+            warn!("{evidence} It cannot vote until it has synced with a leader.")
+        }
         Evidence::Loss(_) => warn!(
             "{evidence} This server cannot vote until it has synced with a leader. Check that the \
-             dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
-             Only if they never can, because the data is permanently lost or all servers were \
-             restored from an older copy: start the others first, then create the file \
-             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server."
+             dataLogDir disk is mounted; if it is, start all other servers. If they cannot form a \
+             quorum, see docs/runbooks/cannot-join.md."
         ),
         Evidence::Foreign(_) | Evidence::AcceptedLoss(_) => {
             warn!("{evidence} This server joins the ensemble like a new member.")

@@ -17,6 +17,7 @@ pub mod mutant;
 pub mod op;
 pub mod owner;
 pub mod path;
+mod restore;
 #[rustfmt::skip]
 pub mod records;
 pub mod session;
@@ -34,6 +35,7 @@ pub use lineage::{EpochStarts, Mark, Milestone, Standing};
 pub use mismatch::{MismatchRange, MismatchRun};
 pub use mutant::Mutant;
 pub use op::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
+pub use restore::{Bump, RestoreMarker};
 pub use session::SessionId;
 pub use session_key::{KeyPhase, KeyRecord, SessionKey};
 pub use version::ZooKeeperVersion;

@@ -8,8 +8,8 @@
 //!
 //! 1. [`names`] and [`disk`]: file names, the file system and the data directories.
 //! 2. [`mod@format`]: the file formats.
-//! 3. [`txn_log`], [`snapshot`], [`session_log`], [`session_key`] and [`stamps`]: reading and
-//!    writing those files.
+//! 3. [`txn_log`], [`snapshot`], [`session_log`], [`session_key`], [`restore_marker`] and
+//!    [`stamps`]: reading and writing those files.
 //! 4. [`walk`]: the records and gaps of a history, for startup and all tools.
 //! 5. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
 //! 6. [`store`]: the open directories of a running server, with purge, truncation and repair.
@@ -20,6 +20,7 @@ pub mod disk;
 pub mod format;
 pub mod names;
 pub mod recovery;
+pub mod restore_marker;
 pub mod session_key;
 pub mod session_log;
 pub mod snapshot;

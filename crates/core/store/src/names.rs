@@ -25,6 +25,8 @@ pub const RESERVE: &str = "oxkeeper.reserve";
 pub const CLEAN_MARKER: &str = "oxkeeper.clean";
 /// A member's checksummed epochs and last committed zxid ([`crate::recovery::standing`]).
 pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
+/// Describes a restored state until a server has served it ([`crate::restore_marker`]).
+pub const RESTORE_MARKER: &str = "oxkeeper.restored";
 /// What a continuous backup must contain ([`crate::format::backup_record`]).
 pub const BACKUP_RECORD: &str = "oxkeeper.backup";
 /// Identifies the log directory that belongs to a data directory ([`crate::txn_log::directory`]).
@@ -150,6 +152,16 @@ pub fn copied_log(name: &str) -> Option<&str> {
 pub fn is_standard_snapshot_name(name: &str) -> bool {
     snapshot_zxid(name)
         .is_some_and(|zxid| name == snapshot_name(zxid, Compression::from_file_name(name)))
+}
+
+/// Returns `oxkeeper.aside.<name>.<label>`.
+pub(crate) fn aside_name(name: &str, label: &str) -> String {
+    format!("{ASIDE_PREFIX}{name}.{label}")
+}
+
+/// Returns the zxid in the name of a log or snapshot.
+pub fn data_file_zxid(name: &str) -> Option<Zxid> {
+    log_zxid(name).or_else(|| snapshot_zxid(name))
 }
 
 /// Splits `oxkeeper.aside.<name>.<label>`. Other names have no label.

@@ -2,6 +2,7 @@
 //! opening, and creates the transaction logs and snapshots in them.
 
 pub mod adopt;
+pub mod discard;
 pub mod integrity;
 mod locks;
 mod mixed_logs;
@@ -9,6 +10,7 @@ mod open;
 pub mod purge;
 mod read_log;
 mod reload;
+pub mod restore;
 mod truncate;
 
 pub use locks::check_no_log_writer;
@@ -26,7 +28,7 @@ use crate::store::integrity::Inventory;
 use crate::store::locks::DirectoryLocks;
 use crate::txn_log::directory::LogDirectory;
 use crate::txn_log::{DurableEnd, LogOptions, TxnLog};
-use oxkeeper_proto::zxid::Zxid;
+use oxkeeper_proto::{RestoreMarker, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -47,6 +49,8 @@ pub struct Store {
     findings: StartupFindings,
     /// The logs as they were at startup.
     logged: LogSummary,
+    /// The marker that described the whole history at startup.
+    restore_marker: Option<RestoreMarker>,
     epochs: EpochFiles,
     /// The files that the next startup needs, for the integrity check and for repairs.
     inventory: Inventory,

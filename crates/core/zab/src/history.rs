@@ -10,6 +10,7 @@
 
 pub(crate) mod check;
 pub(crate) mod epochs;
+pub(crate) mod restore;
 
 use crate::interface::output::{DiskStep, Output};
 use bytes::Bytes;

@@ -56,6 +56,7 @@ pub use config::reconfig::{Change, Refusal};
 pub use config::record::{CorruptMembershipRecord, KnownConfigs, MembershipRecord};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
+pub use history::restore::bumped_epoch;
 pub use interface::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin};
 pub use interface::output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use interface::role_end::{ElectionCause, ProtocolError, RoleEnd};

@@ -15,6 +15,7 @@ mod certificate_ids;
 mod compatibility;
 mod installed;
 mod limits;
+mod member_lists;
 mod members;
 mod operator;
 mod partial_config;
@@ -46,6 +47,7 @@ use crate::{
 };
 
 pub use installed::check_no_installed_member;
+pub use member_lists::MemberLists;
 pub use partial_config::{ClientPort, PartialConfig, PortSource};
 pub(crate) use sources::is_quorum_key;
 
@@ -214,17 +216,9 @@ impl Loader {
         // Under `oxkeeper.autoReconfig`, the members in zoo.cfg are only the wanted ones. They are
         // kept in `listed`, and the actual members come from the record in the data directory.
         let listed = if self.get(rows::AUTO_RECONFIG) { members.clone() } else { None };
-        // If the members can change at runtime, the record in the data directory may be newer than
-        // the configuration files. The first arm handles `oxkeeper.autoReconfig`, and the second
-        // `reconfigEnabled`.
         let members = match (members, &config_file, &data_dir, my_id) {
-            (Some(files), _, Some(data_dir), Some(my_id)) if listed.is_some() => {
-                Some(self.recorded_members(files, Sid(my_id), data_dir))
-            }
-            (Some(files), Some(config_file), Some(data_dir), Some(my_id))
-                if self.get(rows::RECONFIG_ENABLED) =>
-            {
-                Some(self.latest_members(files, Sid(my_id), config_file, data_dir))
+            (Some(files), Some(config_file), Some(data_dir), Some(my_id)) => {
+                Some(self.members_at_start(files, Sid(my_id), config_file, data_dir))
             }
             (members, ..) => members,
         };

@@ -52,7 +52,9 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-pub use build::{ClientPort, PartialConfig, PortSource, check_no_installed_member, load};
+pub use build::{
+    ClientPort, MemberLists, PartialConfig, PortSource, check_no_installed_member, load,
+};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use failure::{
     EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNABLE_TO_BIND_QUORUM_PORT,

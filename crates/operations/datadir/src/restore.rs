@@ -9,34 +9,29 @@
 mod check;
 mod rebuild;
 mod snapshot_file;
+mod survivor;
+mod target;
 mod time;
 
 pub use check::{CheckedState, check_state};
 pub(crate) use rebuild::{Rebuild, Refusal};
 pub use snapshot_file::SnapshotFile;
+pub use survivor::Survivor;
+pub use target::{AllowedContent, has_data, owner_warning, write};
 
-use crate::access::{CopyDisk, Owner, Readers};
-use crate::snapshot::verify;
+use crate::access::Readers;
 use crate::walk::{commit_warning, files_of, walk};
 use crate::{Calendar, Failure, OnProgress, earlier, purge};
-use oxkeeper_proto::Zxid;
-use oxkeeper_proto::txn::DIGEST_VERSION;
-use oxkeeper_store::disk::Entry;
-use oxkeeper_store::names::{self, Compression};
-use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
-use oxkeeper_store::store::adopt as store_adopt;
+use oxkeeper_kernel::files::directory_of;
+use oxkeeper_proto::{Bump, EpochStarts, KeyRecord, RestoreMarker, Zxid, path};
+use oxkeeper_store::disk::Stored;
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
 use oxkeeper_store::walk::Step;
-use oxkeeper_store::{Directories, DiskRef, RealDisk};
+use oxkeeper_store::{Directories, RealDisk, names, session_key};
 use oxkeeper_tree::{NoopSink, Tree};
-use std::fs;
-use std::io::Write as _;
-use std::num::NonZeroU32;
+use sha2::{Digest as _, Sha256};
 use std::ops::ControlFlow;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 use time::Timeline;
 
 /// The note for a backup whose state [may lack changes](Restored::may_lack_changes).
@@ -79,6 +74,14 @@ pub struct Restored {
     last_trusted: Option<Zxid>,
     /// Who may read the files that it comes from.
     readers: Readers,
+    /// The first transaction of each epoch that leads to it, as far as the files show.
+    epoch_starts: EpochStarts,
+    /// Whether the server raises the epoch.
+    bump: Bump,
+    /// The key of the sessions, if they are kept.
+    session_key: Option<KeyRecord>,
+    /// Whether the target's configuration replaces every other server list.
+    has_new_members: bool,
 }
 
 impl Restored {
@@ -97,6 +100,10 @@ impl Restored {
             notes: Vec::new(),
             last_trusted: None,
             readers,
+            epoch_starts: EpochStarts::default(),
+            bump: Bump::Always,
+            session_key: None,
+            has_new_members: false,
         }
     }
 
@@ -126,19 +133,97 @@ impl Restored {
         }
     }
 
-    /// Moves the state to the start of a later epoch. Servers refuse clients that have seen a
-    /// higher zxid than their own, and an empty directory has no epoch files to continue from.
+    /// Keeps the sessions, and their key if `from` has one.
+    pub fn keep_sessions(&mut self, from: &Directories) {
+        self.bump = Bump::Leader;
+        let directory = state_directory(from);
+        match session_key::read(&RealDisk, &directory) {
+            Stored::Valid(key) => self.session_key = Some(key),
+            Stored::Missing => {}
+            Stored::Corrupt | Stored::Unreadable(_) => self.notes.push(format!(
+                "Not copying {}: it is corrupt or unreadable",
+                directory.join(names::SESSION_KEY).display()
+            )),
+        }
+    }
+
+    /// Moves the state to the start of a later epoch, or leaves it for 0. The server then makes no
+    /// bump of its own.
     ///
     /// # Errors
     /// The zxid would overflow.
-    pub fn bump_epoch(&mut self, epochs: NonZeroU32) -> Result<(), Failure> {
-        let epoch = self.zxid.epoch().saturating_add(epochs.get());
+    pub fn bump_epoch(&mut self, epochs: u32) -> Result<(), Failure> {
+        self.bump = Bump::Never;
+        if epochs == 0 {
+            return Ok(());
+        }
+
+        let epoch = self.zxid.epoch().saturating_add(epochs);
         if epoch >= i32::MAX.unsigned_abs() {
             return Err(Failure::usage(format!("--bump-epoch {epochs} overflows the zxid")));
         }
         self.zxid = Zxid::new(epoch, 0);
         self.tree.set_last_zxid(self.zxid);
         Ok(())
+    }
+
+    /// Empties `/zookeeper/config`, which each member then fills from its configuration, and makes
+    /// [`write()`] set the membership record aside.
+    pub fn forget_members(&mut self) {
+        self.has_new_members = true;
+        self.tree.set_config_node("", Zxid::ZERO, 0);
+    }
+
+    /// Returns a hash of the state and the ids of its voters. It does not depend on the snapshot
+    /// from which the replay began.
+    pub fn fingerprint(&self, voters: &[i64]) -> String {
+        let tree = &self.tree;
+        let sessions: Vec<_> = tree.sessions().map(|(id, timeout_ms)| (id.0, timeout_ms)).collect();
+        let text = format!(
+            "{} {} {} {sessions:?} {voters:?}",
+            self.zxid,
+            tree.digest(),
+            tree.node_count()
+        );
+        Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    fn marker(&self) -> RestoreMarker {
+        RestoreMarker {
+            zxid: self.zxid,
+            source_starts: self.epoch_starts.clone(),
+            time_ms: self.time_ms.or_else(|| newest_change_ms(&self.tree)),
+            replaced_epoch: 0,
+            bump: self.bump,
+        }
+    }
+}
+
+/// Returns the newest `ctime` or `mtime` that a transaction has set.
+fn newest_change_ms(tree: &Tree) -> Option<i64> {
+    // Members write this znode at each start.
+    let config = tree.get(path::CONFIG).map(|node| node.id());
+
+    let mut newest_ms = 0;
+    let mut pending = Vec::from_iter(tree.get("/"));
+    while let Some(node) = pending.pop() {
+        if Some(node.id()) != config {
+            let stat = node.persisted();
+            newest_ms = newest_ms.max(stat.ctime).max(stat.mtime);
+        }
+        pending.extend(node.child_nodes().map(|(_, child)| child));
+    }
+    (newest_ms > 0).then_some(newest_ms)
+}
+
+/// Returns the directory in which a source has its state files, if it has any.
+fn state_directory(from: &Directories) -> PathBuf {
+    if from.data.is_file() {
+        directory_of(&from.data).to_owned()
+    } else if from.snapshots().is_dir() {
+        from.snapshots()
+    } else {
+        from.data.clone()
     }
 }
 
@@ -290,262 +375,4 @@ fn earlier_histories(backup: &Path) -> Result<Vec<EarlierHistory>, Failure> {
         }));
     }
     Ok(found)
-}
-
-/// Returns whether the directories contain a snapshot or a transaction log.
-///
-/// # Errors
-/// A directory exists and cannot be read.
-pub fn has_data(directories: &Directories) -> Result<bool, Failure> {
-    let zxid = |name: &str| names::log_zxid(name).or_else(|| names::snapshot_zxid(name));
-    for directory in [directories.snapshots(), directories.logs()] {
-        if directory.exists() && !purge::list(&RealDisk::shared(), &directory, zxid)?.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// What the target of [`write()`] may contain.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AllowedContent {
-    /// Epoch files of a member. They stay, so that the next leader's zxids are above all that
-    /// clients have seen.
-    pub epochs: bool,
-    /// Another state, which is moved aside.
-    pub state: bool,
-}
-
-/// Writes a state into data directories, reads it back, and returns the path of the snapshot.
-///
-/// # Errors
-/// A directory contains something else, is in use, or cannot be written, or the server has a
-/// dataLogDir that `to` leaves out. The content is then unchanged.
-pub fn write(
-    restored: &mut Restored,
-    to: &Directories,
-    allowed: AllowedContent,
-) -> Result<PathBuf, Failure> {
-    let disk: DiskRef = Arc::new(CopyDisk { readers: restored.readers, owner: Owner::Directory });
-    check_target(&disk, to)?;
-    oxkeeper_store::store::check_no_log_writer(to)
-        .map_err(|error| Failure::unexpected(error.to_string()))?;
-
-    let mut locks = Vec::new();
-    for directory in [to.snapshots(), to.logs()] {
-        let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);
-        disk.create_directories(&directory).map_err(create_error)?;
-        if locks.is_empty() || to.snapshots() != to.logs() {
-            let path = directory.join(names::LOCK);
-            let is_new = !path.exists();
-            let Some(lock) = disk.lock(&path).map_err(create_error)? else {
-                return Err(Failure::unexpected(format!(
-                    "{} is in use by a running server: stop it first (oxkeeper.lock is locked)",
-                    directory.display()
-                )));
-            };
-            restored.notes.extend(lock.warning.clone());
-            // The file is removed first, while it is still locked.
-            locks.push((LockFile { path, must_remove: is_new }, lock));
-        }
-
-        let entries = disk.list(&directory).map_err(create_error)?;
-        check_content(&directory, &entries, allowed)?;
-    }
-
-    note_target_risks(&disk, to, &mut restored.notes)?;
-
-    // The snapshot is complete and verified before it replaces anything.
-    let directory = to.snapshots();
-    let to_failure = |error: std::io::Error| Failure::of_file(&directory, &error);
-    let unfinished = directory.join(format!("{}restored", names::TEMPORARY_PREFIX));
-    // An interrupted restore may have left one with another owner.
-    let _ = fs::remove_dir_all(&unfinished);
-    disk.create_directories(&unfinished).map_err(to_failure)?;
-
-    let written = write_snapshot(restored, &disk, &unfinished);
-    let replaced = written.and_then(|path| {
-        store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(to_failure)?;
-        // The server may have a dataLogDir that was not passed to this restore. Record the restore
-        // in `oxkeeper.logdir`, so that startup recognises the logs there as older than the
-        // restored state.
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
-        LogDirectory::new(&disk, to)
-            .record_restore(restored.zxid, now_ms as i64)
-            .map_err(to_failure)?;
-        Ok(directory.join(path.file_name().unwrap_or_default()))
-    });
-    let _ = fs::remove_dir_all(&unfinished);
-
-    let snapshot = replaced?;
-    for (file, _) in &mut locks {
-        file.must_remove = true;
-    }
-
-    let key = directory.join(names::SESSION_KEY);
-    if restored.tree.sessions().any(|(session, _)| session.range().is_some()) && !key.exists() {
-        restored.notes.push(format!(
-            "The kept sessions have secret passwords, but {} is missing. Copy that file from a \
-             former member before you start, or those sessions accept any password",
-            key.display()
-        ));
-    }
-    Ok(snapshot)
-}
-
-/// The lock file of a restore's target. It must not stay in a server's directory: if ZooKeeper runs
-/// there, `backup` would take it for a backup, and move the server's data aside. A failed restore
-/// keeps a file that it has found, because its target may be a backup.
-struct LockFile {
-    path: PathBuf,
-    must_remove: bool,
-}
-
-impl Drop for LockFile {
-    fn drop(&mut self) {
-        if self.must_remove {
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
-
-/// Refuses a target directory with files that `allowed` does not permit.
-fn check_content(
-    directory: &Path,
-    entries: &[Entry],
-    allowed: AllowedContent,
-) -> Result<(), Failure> {
-    let is_state =
-        |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
-    if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !allowed.state) {
-        return Err(Failure::unexpected(format!(
-            "{} already contains data ({}): use --move-aside to rename the existing files, or \
-                 restore to another directory",
-            directory.display(),
-            entry.name
-        )));
-    }
-
-    if let Some(entry) =
-        entries.iter().find(|entry| entry.name.ends_with("Epoch") && !allowed.epochs)
-    {
-        return Err(Failure::unexpected(format!(
-            "{} already contains an ensemble member's epoch file ({}): use --member, or \
-                 restore to another directory",
-            directory.display(),
-            entry.name
-        )));
-    }
-    Ok(())
-}
-
-/// Adds notes on files of the target that could undo the restore, or spread it to the ensemble.
-fn note_target_risks(
-    disk: &DiskRef,
-    to: &Directories,
-    notes: &mut Vec<String>,
-) -> Result<(), Failure> {
-    // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
-    let has_files = |zxid| purge::list(disk, &to.snapshots(), zxid).map(|found| !found.is_empty());
-    if to.data == to.log && has_files(names::snapshot_zxid)? && !has_files(names::log_zxid)? {
-        notes.push(format!(
-            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
-             again with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper \
-             would not start",
-            to.snapshots().display()
-        ));
-    }
-
-    let initialize = to.log.join(oxkeeper_store::store::INITIALIZE);
-    if initialize.exists() {
-        notes.push(format!(
-            "{} exists: with it, a restored member can roll back its whole ensemble. Delete it \
-             unless you intend that",
-            initialize.display()
-        ));
-    }
-    Ok(())
-}
-
-/// Warns if a restore has left files that belong to root, or not to the owner of `dataDir`. The
-/// server may run as another user.
-pub fn owner_warning(snapshot: &Path, to: &Directories) -> Option<String> {
-    let user = fs::metadata(&to.data).ok()?.uid();
-    [snapshot.to_owned(), to.logs()].into_iter().find_map(|path| {
-        let owner = match fs::metadata(&path).ok()?.uid() {
-            0 => "root".to_owned(),
-            uid if uid != user => format!("uid {uid}"),
-            _ => return None,
-        };
-        Some(format!(
-            "{} is owned by {owner}. If the server runs as another user, change the owner of the \
-             data directories and their content with chown -R before you start it",
-            path.display()
-        ))
-    })
-}
-
-/// Refuses a dataDir whose logs would stay where they are, and undo the restore.
-fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
-    let unnamed = LogDirectory::new(disk, to).unconfigured_log_directory();
-    let Some(record) = unnamed.map_err(|error| Failure::of_file(&to.snapshots(), &error))? else {
-        return Ok(());
-    };
-    // In a copy of a dataDir, `oxkeeper.logdir` names the log directory of the original. Those logs
-    // do not affect the copy, so only the original is refused.
-    let recorded = record.directories;
-
-    let is_original = fs::canonicalize(&recorded.data)
-        .is_ok_and(|path| fs::canonicalize(&to.data).is_ok_and(|target| target == path));
-    let has_logs = LogDirectory::new(disk, &recorded).logs().is_ok_and(|logs| !logs.is_empty());
-    if !is_original || !has_logs {
-        return Ok(());
-    }
-    Err(Failure::usage(format!(
-        "{} belongs to a server with dataLogDir={}, whose logs would undo the restore. Pass that \
-         directory with --log-dir, or use --config. If it is no longer used, move its version-2 \
-         aside",
-        to.data.display(),
-        recorded.log.display()
-    )))
-}
-
-fn write_snapshot(
-    restored: &mut Restored,
-    disk: &DiskRef,
-    directory: &Path,
-) -> Result<PathBuf, Failure> {
-    let to_failure = |error: std::io::Error| Failure::of_file(directory, &error);
-    let mut view = restored.tree.begin_view();
-    let digest = restored.tree.digest();
-    let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None)
-        .map_err(to_failure)?;
-
-    let mut chunk = Vec::new();
-    loop {
-        chunk.clear();
-        let is_complete = view.next_chunk(&restored.tree, &mut chunk, 1 << 20);
-        writer.write_all(&chunk).map_err(to_failure)?;
-        if is_complete {
-            break;
-        }
-    }
-    drop(restored.tree.end_view(view));
-
-    let end = SnapshotEnd {
-        digest: Some(SnapshotDigest { zxid: restored.zxid, version: DIGEST_VERSION, digest }),
-        last_zxid: Some(restored.zxid),
-    };
-    let path = directory.join(writer.finish(end).map_err(to_failure)?.name);
-
-    let verdict = verify(&path)?;
-    match verdict.problem {
-        // As in Java, `node_count` counts the root twice.
-        None if verdict.nodes + 1 == restored.tree.node_count() => Ok(path),
-        problem => Err(Failure::unexpected(format!(
-            "Verification of the restored snapshot {} failed: {}",
-            path.display(),
-            problem.unwrap_or_else(|| "the number of nodes differs".to_owned())
-        ))),
-    }
 }

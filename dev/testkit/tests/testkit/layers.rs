@@ -40,6 +40,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "snapshot",
             "session_log",
             "session_key",
+            "restore_marker",
             "stamps",
             "walk",
             "recovery",

@@ -67,6 +67,8 @@ pub(super) struct HandoffState {
     /// the files that were set aside.
     #[serde(rename = "replaced")]
     pub replaced_data: Option<(u64, i64, Vec<String>)>,
+    /// The restore point of this server, if a leader's other data has replaced that state.
+    pub undone_restore: Option<i64>,
     /// Whether the reader of the server's log has stopped in the middle of a line.
     #[serde(rename = "unfinished_line", default)]
     pub has_unfinished_log_line: bool,

@@ -454,6 +454,9 @@ impl PendingReload {
                 oxkeeper_ledger::StandaloneMismatch { zxid: Zxid(zxid), is_recorded: false };
             health.replacements.record_mismatch(mismatch);
         }
+        if let Some(zxid) = handoff_state.undone_restore {
+            let _ = health.replacements.inherited_undone_restore.set(Zxid(zxid));
+        }
         inherit_findings(health, handoff_state.replaced_data, handoff_state.last_repair);
         for warning in handoff_state.warnings {
             warn!("Reload: {warning}");

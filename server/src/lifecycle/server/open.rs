@@ -198,6 +198,7 @@ pub(super) fn open_peer(
         tree.last_mismatch(),
     )
     .map_err(|error| Failure::unexpected(error.to_string()))?;
+    durable.wall_offset_ms = now.wall_ms - now.mono_ms.cast_signed();
     if !config.storage.force_sync {
         let marked = store.epochs().mark_last_committed_stale();
         marked.map_err(|error| {

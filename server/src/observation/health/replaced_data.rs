@@ -1,10 +1,12 @@
 //! Remembers a digest mismatch at startup, and that the leader's snapshot has replaced the data
-//! after a mismatch.
+//! after a mismatch or a restore.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_ledger::StandaloneMismatch;
 use oxkeeper_monitor::health::ReplacedData;
-use std::sync::Mutex;
+use oxkeeper_proto::Zxid;
+use oxkeeper_zab::Peer;
+use std::sync::{Mutex, OnceLock};
 
 #[derive(Default)]
 pub(crate) struct Replacements {
@@ -12,6 +14,8 @@ pub(crate) struct Replacements {
     mismatch: Mutex<Option<StandaloneMismatch>>,
     /// The last replacement, for the health check `data-replaced`.
     last: Mutex<Option<ReplacedData>>,
+    /// The [`Peer::undone_restore`] from before a reload.
+    pub inherited_undone_restore: OnceLock<Zxid>,
 }
 
 impl Replacements {
@@ -31,6 +35,10 @@ impl Replacements {
     /// Takes over the replacement from before a reload, unless there has been another since.
     pub(crate) fn inherit(&self, replaced: ReplacedData) {
         unpoisoned(self.last.lock()).get_or_insert(replaced);
+    }
+
+    pub(crate) fn undone_restore(&self, peer: &Peer) -> Option<Zxid> {
+        peer.undone_restore().or(self.inherited_undone_restore.get().copied())
     }
 
     pub(crate) fn last(&self) -> Option<ReplacedData> {

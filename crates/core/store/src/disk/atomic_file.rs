@@ -133,14 +133,14 @@ pub(crate) fn rename_into_place(
     disk.sync_directory(directory)
 }
 
-/// Moves a corrupt file, if it exists, out of the way of its replacement.
-pub(crate) fn set_aside_corrupt(disk: &DiskRef, path: &Path) -> io::Result<()> {
-    let name = path.file_name().unwrap_or_default().display();
+/// Renames a file, if it exists, to `oxkeeper.aside.<name>.<label>-N`, with the first free number.
+pub fn set_aside(disk: &DiskRef, path: &Path, label: &str) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut copies = 0;
     // Try one number after another. The loop ends when a rename has moved `path` away.
     while disk.exists(path)? {
         copies += 1;
-        let aside = path.with_file_name(format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX));
+        let aside = path.with_file_name(names::aside_name(&name, &format!("{label}-{copies}")));
         if !disk.exists(&aside)? {
             disk.rename(path, &aside)?;
         }

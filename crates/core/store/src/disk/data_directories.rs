@@ -1,6 +1,6 @@
 //! The data directories of a running server, and the state files that they must contain.
 
-use super::atomic_file::{replace, set_aside_corrupt};
+use super::atomic_file::{replace, set_aside};
 use super::held::{DirectoryWarning, HeldDirectory};
 use super::state_files::{Content, StateFile};
 use super::{
@@ -125,7 +125,7 @@ impl DataDirectories {
             // none, and the next start would take the directory for ZooKeeper's.
             Ok(Content::Corrupt) if file.has_checksum() => {}
             Ok(Content::Corrupt) | Err(_) => {
-                set_aside_corrupt(&disk, &directory.join(file.name()))?
+                set_aside(&disk, &directory.join(file.name()), "corrupt")?
             }
         }
 

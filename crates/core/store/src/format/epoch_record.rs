@@ -9,6 +9,7 @@
 //! | `next` | upcoming value of `currentEpoch` | with `accepted`, and before `acceptedEpoch` if the log may have a hole; again before `currentEpoch` if it differs; reset at startup, unless `currentEpoch.tmp` exists |
 //! | `current` | current epoch | with the next update after `currentEpoch` |
 //! | `standing` | `whole` once the server has synchronised or led; otherwise `new` | `whole` with `current`; `new` before the first epoch file, before a restore, and in standalone mode |
+//! | `discarded` | `1` if an operator has discarded the data; it counts only with `standing new` | by `oxkeeper discard`; removed by a synchronisation, a restore or `initialize`, and in standalone mode |
 //! | `held` | zxid and hash of the last transaction known to be committed and locally durable | when serving starts, after each snapshot, every 10 s during writes (skipped once while joining a leader), at shutdown; never with `forceSync=no` |
 //! | `held_stale` | `1` if `held` may be far behind the log, as after ZooKeeper or with `forceSync=no` | at startup; removed when `held` advances |
 //! | `mismatch` | first zxid of a member's last run of digest mismatches, and the next zxid with a matching digest, if any | before `held`, also with `forceSync=no`; at startup if ZooKeeper wrote the log last; removed by a restore and in standalone mode |
@@ -49,6 +50,9 @@ pub struct EpochRecord {
     /// Whether the standing is `new`: with these files the server has neither synchronised with a
     /// leader nor led, or it has run standalone since.
     pub is_new: bool,
+    /// Whether an operator has discarded the data. While `is_new`, the member then has a gap. That
+    /// is no value of `standing`, because 0.9.0 reads every other value than `new` as `whole`.
+    pub is_discarded: bool,
     /// The last transaction that is known to be committed and is durable here. Its key in the file
     /// is `held`.
     pub last_committed: Option<Milestone>,
@@ -118,6 +122,7 @@ impl EpochRecord {
                 "current" => record.current = value.parse().ok()?,
                 "next" => record.next = value.parse().ok()?,
                 "standing" => record.is_new = value == "new",
+                "discarded" => record.is_discarded = value == "1",
                 "held" => record.last_committed = Some(parse_milestone(value)?),
                 "held_stale" => record.is_last_committed_stale = value == "1",
                 "mismatch" => record.mismatch = Some(parse_range(value)?),
@@ -150,6 +155,7 @@ impl EpochRecord {
     /// those of a new member.
     pub(crate) fn mark_standalone(&mut self) {
         self.is_new = true;
+        self.is_discarded = false;
         // A standalone ZooKeeper would continue the same epoch, in its own charset.
         self.utf8_epoch = None;
         self.mismatch = None;
@@ -175,6 +181,9 @@ impl EpochRecord {
         line("current", self.current.to_string());
         line("next", self.next.to_string());
         line("standing", if self.is_new { "new" } else { "whole" }.to_owned());
+        if self.is_new && self.is_discarded {
+            line("discarded", "1".to_owned());
+        }
 
         let milestone = |at: &Milestone| format!("{:x} {:016x}", at.zxid, at.mark.0);
         if let Some(last_committed) = &self.last_committed {
@@ -217,7 +226,7 @@ impl EpochRecord {
     }
 }
 
-pub(super) fn parse_milestone(text: &str) -> Option<Milestone> {
+pub(crate) fn parse_milestone(text: &str) -> Option<Milestone> {
     let (zxid, mark) = parse_zxid_and_hash(text)?;
     Some(Milestone { zxid, mark: Mark(mark) })
 }
@@ -236,7 +245,7 @@ fn parse_range(text: &str) -> Option<MismatchRange> {
     })
 }
 
-pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
+pub(crate) fn parse_zxid(text: &str) -> Option<Zxid> {
     i64::from_str_radix(text, 16).ok().map(Zxid)
 }
 

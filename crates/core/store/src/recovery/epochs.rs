@@ -242,6 +242,7 @@ impl EpochFiles {
             current,
             next,
             is_new: standing == Standing::New,
+            is_discarded: false,
             last_committed,
             epoch_starts,
             is_last_committed_stale,
@@ -264,8 +265,9 @@ impl EpochFiles {
         }
         note_restore(&mut new, logged);
         // The operator's override lets a restored server vote with its full epoch, so no restore
-        // point is recorded.
-        if new.is_restored() && (found.is_initialized || found.is_allowed_by_operator) {
+        // point is recorded. `db.autocreate` is no decision about a later `oxkeeper restore`.
+        let is_allowed = found.is_allowed_by_operator && !found.has_restore_marker;
+        if new.is_restored() && (found.is_initialized || is_allowed) {
             new.epoch_starts = EpochStarts::default();
         }
 
@@ -297,6 +299,21 @@ impl EpochFiles {
                 && new.mismatch.is_some_and(|range| range.end.is_none()),
             is_copy: new.is_copy,
         })
+    }
+
+    /// Returns whether the files show that a member without any log or snapshot has lost them.
+    pub(crate) fn shows_loss(&self, server: Option<i64>) -> io::Result<bool> {
+        let files = match (self.read(ACCEPTED), self.read(CURRENT)) {
+            (Ok(accepted), Ok(current)) => EpochNumbers { accepted, current },
+            (Err(EpochError::Io(error)), _) | (_, Err(EpochError::Io(error))) => {
+                return Err(io::Error::other(error));
+            }
+            // `load` refuses the start, and the evidence must outlast the repair of that file.
+            _ => return Ok(true),
+        };
+
+        let found = StartupFindings { is_empty: true, server, ..StartupFindings::default() };
+        Ok(classify(files, self.record_for_update()?.as_ref(), &found).standing == Standing::Gap)
     }
 
     /// Makes the record and the epoch files agree with `new`. `files` is what the start found in
@@ -464,6 +481,7 @@ impl EpochFiles {
         let current = record.current.max(self.read_for_update(CURRENT)?);
         self.write_record(&EpochRecord {
             is_new: true,
+            is_discarded: false,
             current,
             next: current,
             last_committed: None,

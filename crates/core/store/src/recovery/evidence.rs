@@ -83,6 +83,9 @@ pub enum DataLoss {
     /// The directory is empty, although the member had accepted this epoch.
     #[error("Found no transaction log or snapshot, although this server had reached epoch {0}.")]
     Emptied(i64),
+    /// An operator has run `oxkeeper discard`.
+    #[error("The data of this server was discarded.")]
+    Discarded,
     /// The directory is empty, and the configuration says that it must not be.
     #[error("There is no database, and db.autocreate is false.")]
     NoDatabase,

@@ -18,8 +18,8 @@ use oxkeeper_proto::zxid::Zxid;
 /// What a start has found in the logs and snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StartupFindings {
-    /// The last zxid of the history; -1 if the database is missing and must not be created
-    /// (`db.autocreate=false`).
+    /// The last zxid of the history; -1 if the database is missing and must not be created, because
+    /// it was lost or `db.autocreate` is false.
     pub last: Zxid,
     /// There is neither a log nor a snapshot.
     pub is_empty: bool,
@@ -29,6 +29,8 @@ pub struct StartupFindings {
     /// Whether the operator has set `db.autocreate=true`. A new member then votes without waiting
     /// for missing voters.
     pub is_allowed_by_operator: bool,
+    /// Whether the history is only the snapshot that a restore marker describes.
+    pub has_restore_marker: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
     /// The zxid of an unreadable snapshot, if it is uncertain whether an older snapshot and the
@@ -116,6 +118,15 @@ impl Verdict {
     fn from_evidence(evidence: Evidence, last_committed: Option<Milestone>) -> Self {
         Self { standing: evidence.standing(), evidence: Some(evidence), last_committed }
     }
+
+    /// The member has lost transactions that it may have acknowledged. Its vote could elect a
+    /// leader that lacks them, too (`gap-has-no-vote`). Only the operator can accept the loss.
+    fn from_loss(loss: DataLoss, committed: Option<Milestone>, found: &StartupFindings) -> Self {
+        match found.is_initialized {
+            true => Self::from_evidence(Evidence::AcceptedLoss(loss), None),
+            false => Self::from_evidence(Evidence::Loss(loss), committed),
+        }
+    }
 }
 
 /// Decides the standing; the first rule that fits counts. `promised` is the higher one of
@@ -128,6 +139,17 @@ fn classify_standing(
     epoch_of_last: i64,
 ) -> Verdict {
     let last_committed = record.and_then(|record| record.last_committed);
+    let is_new = match record {
+        // A higher `currentEpoch` proves that the member has caught up with a leader since.
+        Some(record) => record.is_new && files.current.unwrap_or(0) <= record.current,
+        // Java's members have no record either, but they have epoch files.
+        None => files.accepted.is_none(),
+    };
+
+    // No other file counts then: an interrupted discard leaves any part of the old data.
+    if is_new && record.is_some_and(|record| record.is_discarded) {
+        return Verdict::from_loss(DataLoss::Discarded, None, found);
+    }
 
     // Somebody has put other files here. The last committed transaction still counts only if these
     // logs have that very transaction.
@@ -137,13 +159,8 @@ fn classify_standing(
         return Verdict::from_evidence(Evidence::Foreign(reason), last_committed);
     }
 
-    // The member has lost transactions that it may have acknowledged. Its vote could elect a leader
-    // that lacks them, too (`gap-has-no-vote`). Only the operator can accept the loss.
     if let Some(reason) = data_loss_reason(promised, last_committed, found) {
-        if !found.is_initialized {
-            return Verdict::from_evidence(Evidence::Loss(reason), last_committed);
-        }
-        return Verdict::from_evidence(Evidence::AcceptedLoss(reason), None);
+        return Verdict::from_loss(reason, last_committed, found);
     }
 
     // The file may have shown any of the above, so the member is new at best.
@@ -152,12 +169,6 @@ fn classify_standing(
         return Verdict::from_evidence(Evidence::Foreign(reason), last_committed);
     }
 
-    let is_new = match record {
-        // A higher `currentEpoch` proves that the member has caught up with a leader since.
-        Some(record) => record.is_new && files.current.unwrap_or(0) <= record.current,
-        // Java's members have no record either, but they have epoch files.
-        None => files.accepted.is_none(),
-    };
     if is_new {
         return Verdict { standing: Standing::New, evidence: None, last_committed };
     }

@@ -22,7 +22,7 @@ use crate::disk::stored::read_error;
 use crate::disk::{DiskRef, Stored};
 use crate::format::checksum;
 use crate::format::log::scan_bytes;
-use crate::names;
+use crate::names::{self, aside_name};
 use crate::recovery::epochs::mark_as_new_member;
 use crate::recovery::log_replacement;
 use crate::store::{Directories, Store};
@@ -193,10 +193,6 @@ fn adopt(
 
     finish_adopting(disk, directories)?;
     Ok(old.iter().map(|name| aside_name(name, &label)).collect())
-}
-
-fn aside_name(name: &str, label: &str) -> String {
-    format!("{}{name}.{label}", names::ASIDE_PREFIX)
 }
 
 /// Returns the zxid and the number in a name like `oxkeeper.aside.log.1.replaced-2a-2`, which give

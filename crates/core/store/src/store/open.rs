@@ -15,10 +15,12 @@ use crate::recovery::standing::StartupFindings;
 use crate::recovery::{
     self, DataLocation, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered, Replay,
 };
+use crate::restore_marker;
 use crate::snapshot::{SnapshotEnd, SnapshotReader, publication};
 use crate::txn_log::DurableEnd;
 use crate::txn_log::directory::{LogDirectory, Mismatch};
 use crate::txn_log::index::IndexEntry;
+use oxkeeper_proto::RestoreMarker;
 use oxkeeper_proto::lineage::{Mark, Milestone};
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
@@ -41,7 +43,7 @@ pub struct Opened<T> {
     /// The transactions to apply after it.
     pub log: Replay,
     /// The last zxid of the history: 0 for an empty database, -1 for one that may be lost
-    /// (`db.autocreate` off, no `initialize` file, nothing there).
+    /// (nothing there, no `initialize` file, and `db.autocreate` off or a member that had data).
     pub last_zxid: Zxid,
     /// Whether a first snapshot must be written before anything else, because the database is empty
     /// or its logs were trusted without a snapshot. Neither server starts without one.
@@ -160,10 +162,20 @@ impl Store {
             );
         }
 
-        let is_lost = is_empty && !is_initialized && !options.autocreate_database;
+        // A member that has lost all its data gets no empty snapshot, which the next start would
+        // take for a complete history (`gap-has-no-vote`).
+        let epochs = EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
+            .with_log_directory(log_directory);
+        let was_emptied = is_empty
+            && options.is_member
+            && epochs.shows_loss(options.id_among_voters).map_err(snapshot_error)?;
+        let is_lost = is_empty && !is_initialized && (!options.autocreate_database || was_emptied);
         let last_zxid = if is_lost { Zxid(-1) } else { history.last };
+        let restore_marker =
+            read_restore_marker(disk, &snapshots, &mut notes).filter(|it| it.zxid == last_zxid);
         let findings = StartupFindings {
             last: last_zxid,
+            has_restore_marker: restore_marker.is_some(),
             is_empty,
             is_initialized,
             unfinished: history.unfinished,
@@ -189,8 +201,8 @@ impl Store {
             written_snapshot: None,
             findings,
             logged,
-            epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
-                .with_log_directory(log_directory),
+            restore_marker,
+            epochs,
             inventory: Inventory::new(held),
             durable_end,
             locks,
@@ -334,6 +346,23 @@ fn check_mismatch(
         Some(Mismatch::Missing { log, .. }) => Ok(Some(*log)),
         _ => Ok(None),
     }
+}
+
+fn read_restore_marker(
+    disk: &DiskRef,
+    directory: &Path,
+    notes: &mut Vec<String>,
+) -> Option<RestoreMarker> {
+    match restore_marker::read(&**disk, directory) {
+        Stored::Valid(marker) => return Some(marker),
+        Stored::Missing => {}
+        Stored::Corrupt | Stored::Unreadable(_) => notes.push(format!(
+            "{} is corrupt or unreadable, so clients that saw later zxids than the restored one \
+             may be refused. Restart them, or restore again",
+            directory.join(names::RESTORE_MARKER).display()
+        )),
+    }
+    None
 }
 
 /// Adds a note for each rescue snapshot that is newer than the recovered zxid `last`.

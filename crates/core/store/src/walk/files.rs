@@ -206,7 +206,7 @@ impl Files {
         let mut found = Vec::new();
         for entry in entries.map_err(|error| Unreadable(directory.to_owned(), error))? {
             let (name, label) = names::split_aside_label(&entry.name);
-            if let Some(zxid) = names::log_zxid(name).or_else(|| names::snapshot_zxid(name))
+            if let Some(zxid) = names::data_file_zxid(name)
                 && is_wanted(name)
                 && label == aside
             {

@@ -4,7 +4,8 @@ use crate::config::Config;
 use crate::config::quorum::Sid;
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{
-    EpochStarts, KeyRecord, Mark, Milestone, SessionKey, Standing, ZooKeeperVersion, Zxid,
+    EpochStarts, KeyRecord, Mark, Milestone, RestoreMarker, SessionKey, Standing, ZooKeeperVersion,
+    Zxid,
 };
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
@@ -181,6 +182,10 @@ pub struct DurableState {
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch of the history.
     pub epoch_starts: EpochStarts,
+    /// The marker of a restore, if the history is still that restore's snapshot.
+    pub restore: Option<RestoreMarker>,
+    /// The wall-clock time minus the time on the clock of [`crate::Peer::handle`], milliseconds.
+    pub wall_offset_ms: i64,
 }
 
 impl DurableState {

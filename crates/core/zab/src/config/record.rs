@@ -127,6 +127,11 @@ impl MembershipRecord {
         config.with_hosts_from(&[&self.resolved])
     }
 
+    /// Returns whether a list has the active members, groups and weights, whatever its version.
+    pub fn has_members_of(&self, list: &Config) -> bool {
+        Config { version: self.resolved.version, ..self.with_known_hosts(list) } == self.resolved
+    }
+
     /// Returns the active configuration, and then the proposed one if there is one.
     pub fn configs(&self) -> impl Iterator<Item = &Config> {
         [&self.active].into_iter().chain(&self.proposed)

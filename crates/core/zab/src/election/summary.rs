@@ -99,6 +99,21 @@ impl Election {
         (!self.quorum.is_reached(can_vote)).then_some(Obstacle::VoteUncounted(*uncounted))
     }
 
+    /// Returns the voters whose history has a gap; `None` unless all voters are connected and have
+    /// been heard in this election.
+    pub(crate) fn voters_with_gap(&self, has_own_gap: bool) -> Option<Vec<Sid>> {
+        let mut with_gap = Vec::from_iter(has_own_gap.then_some(self.me));
+        for sid in self.voters.iter().filter(|sid| **sid != self.me) {
+            match self.records.get(*sid).presence {
+                _ if self.disconnected.contains(sid) => return None,
+                Presence::Unheard => return None,
+                Presence::WithGap => with_gap.push(*sid),
+                Presence::Looking => {}
+            }
+        }
+        Some(with_gap)
+    }
+
     /// If this server was restored from a backup, and waits because another member was not, returns
     /// the obstacle that names that member. It remains when that member stops, as its data does.
     pub(crate) fn restore_obstacle(&self) -> Option<Obstacle> {

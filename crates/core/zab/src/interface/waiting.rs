@@ -93,6 +93,10 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
+    /// How to rebuild an ensemble, as part of a remedy.
+    pub const REBUILD: &str = "stop all members, run the same `oxkeeper restore` on each, and \
+                               start them in any order (docs/runbooks/recover.md)";
+
     /// Returns the other member that causes the obstacle, if there is one.
     #[must_use]
     pub fn member(self) -> Option<Sid> {
@@ -177,8 +181,8 @@ impl Obstacle {
             "create the empty file `initialize` in dataLogDir (default: dataDir)";
         const CORRUPT_SNAPSHOT: &str =
             "move any snapshot that the server logs as unreadable out of version-2";
-        const ASIDE: &str =
-            "stop this server, move its version-2 directories aside, keep them, and start it again";
+        const DISCARD: &str =
+            "stop this server, run `oxkeeper discard --config ZOO_CFG`, and start it again";
         match self {
             Self::Newcomer => format!(
                 "start the missing voter. Only if it is permanently lost: {INITIALIZE}, and \
@@ -198,8 +202,8 @@ impl Obstacle {
                  them"
             ),
             Self::Gap => format!(
-                "restore the files (is the disk of dataLogDir mounted?), or start all other \
-                 voters. Only if files and voters are permanently lost: start the remaining \
+                "start all other voters, and check that the disk of dataLogDir is mounted. \
+                 Only if files and voters are permanently lost: start the remaining \
                  voters, {INITIALIZE}, {CORRUPT_SNAPSHOT}, and restart this server"
             ),
             Self::VoteUncounted(sid) => format!(
@@ -207,17 +211,19 @@ impl Obstacle {
                  server {sid}, {CORRUPT_SNAPSHOT}, and restart that server"
             ),
             Self::LeaderLacksCommits { .. } => format!(
-                "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
-                 data, stop all servers, move the version-2 directories of the others aside, keep \
-                 them, start this server, wait until it has loaded its data, and then start the \
-                 others as described in docs/runbooks/cannot-join.md"
+                "if the ensemble has the correct data, {DISCARD}. If this server has the correct \
+                 data, rebuild the ensemble from a copy of its files: {}",
+                Self::REBUILD
             ),
             Self::AcceptedLaterEpoch { .. } => {
-                format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")
+                format!(
+                    "if its files come from another ensemble or an earlier deployment, {DISCARD}"
+                )
             }
-            Self::Restored { .. } => format!(
-                "to keep the ensemble's data, {ASIDE}. To return to the backup, stop all members, \
-                 restore each of them, and start them again. See docs/runbooks/cannot-join.md"
+            Self::Restored { unrestored, .. } => format!(
+                "to return to the backup, stop server {unrestored}, and run the same `oxkeeper \
+                 restore` there. To keep the ensemble's data, {DISCARD}. See \
+                 docs/runbooks/cannot-join.md"
             ),
             Self::Unreachable(sid) => format!(
                 "check that the host in the line server.{sid} resolves on this server (DNS), that \

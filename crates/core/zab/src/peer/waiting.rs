@@ -3,7 +3,7 @@
 use super::{Peer, State};
 use crate::config::quorum::Sid;
 use crate::interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
-use oxkeeper_proto::Standing;
+use oxkeeper_proto::{Standing, Zxid};
 use std::collections::BTreeMap;
 
 impl Peer {
@@ -52,6 +52,27 @@ impl Peer {
             (earlier, current) => earlier.or(current),
         };
         Some(Waiting { step, obstacle: self.obstacle_of_role(now_ms).or(obstacle) })
+    }
+
+    /// Returns whether every voter has been heard, and too few of them have data to elect a leader.
+    pub fn has_too_few_with_data(&self, now_ms: u64) -> bool {
+        let Some(election) = &self.election else { return false };
+        let has_gap = self.shared.standing == Standing::Gap;
+        let Some(with_gap) = election.voters_with_gap(has_gap) else { return false };
+
+        // The vote of a new server does not count beside a voter with a gap (`newcomer-waits`).
+        let uncounted = match self.waiting(now_ms).and_then(|waiting| waiting.obstacle) {
+            Some(Obstacle::Newcomer) => Some(self.shared.me()),
+            Some(Obstacle::VoteUncounted(sid)) => Some(sid),
+            _ => None,
+        };
+        let has_data = |sid| !with_gap.contains(&sid) && Some(sid) != uncounted;
+        !with_gap.is_empty() && !self.shared.quorum.is_reached(has_data)
+    }
+
+    /// Returns the restore point of this server if a leader's other data has replaced that state.
+    pub fn undone_restore(&self) -> Option<Zxid> {
+        self.shared.diagnostics.undone_restore
     }
 
     /// Returns what blocks the current role, if anything.

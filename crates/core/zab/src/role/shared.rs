@@ -6,6 +6,7 @@ use crate::config::{Config, MemberRole};
 use crate::election::VoterSummary;
 use crate::history::check::{compare_histories, identifying_epoch_start};
 use crate::history::epochs::Epochs;
+use crate::history::restore::bumped_epoch;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::LinkId;
 use crate::interface::output::{ConfigStep, DiskStep, Output, PeerStep};
@@ -26,7 +27,7 @@ use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
-use oxkeeper_proto::{EpochStarts, Milestone, OpCode, Standing, Zxid, mutant};
+use oxkeeper_proto::{Bump, EpochStarts, Milestone, OpCode, RestoreMarker, Standing, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -57,6 +58,12 @@ pub(crate) struct Shared {
     pub standing: Standing,
     /// See [`DurableState::is_allowed_by_operator`].
     pub is_allowed_by_operator: bool,
+    /// Describes the restored state of this server until it has been part of an ensemble.
+    pub restore: Option<RestoreMarker>,
+    /// Whether it has started with a restore point. It has none after `initialize`, or at zxid 0.
+    had_restore_point: bool,
+    /// See [`DurableState::wall_offset_ms`].
+    wall_offset_ms: i64,
     /// Set while the bootstrap timeout is running.
     pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
@@ -96,6 +103,8 @@ pub(crate) struct Diagnostics {
     pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// See [`crate::Peer::first_incompatible_txn`].
     pub first_incompatible_txn: Option<Zxid>,
+    /// See [`crate::Peer::undone_restore`].
+    pub undone_restore: Option<Zxid>,
 }
 
 impl Shared {
@@ -105,7 +114,14 @@ impl Shared {
         history: History,
         durable: DurableState,
     ) -> Self {
+        // A snapshot that was put in place by hand has a restore point, but no marker.
+        let point = durable.epoch_starts.restore_point();
+        let point = point.filter(|_| durable.epoch_starts.is_freshly_restored());
+        let unmarked = point.map(|zxid| RestoreMarker { zxid, ..RestoreMarker::default() });
         Self {
+            restore: durable.restore.or(unmarked).filter(|_| durable.standing == Standing::New),
+            had_restore_point: point.is_some(),
+            wall_offset_ms: durable.wall_offset_ms,
             quorum: config.quorum(),
             proposed: None,
             oracle: None,
@@ -154,9 +170,10 @@ impl Shared {
         let restore_point = self.history.epoch_starts().restore_point();
         let committed = self.history.last_committed_on_disk().map(|committed| committed.zxid);
         let committed = committed.filter(|zxid| Some(*zxid) != restore_point);
+        let restored = self.restore.as_ref().map(|marker| marker.zxid);
         Obstacle::LeaderLacksCommits {
             leader,
-            last: committed.unwrap_or(self.history.last_logged()),
+            last: committed.or(restored).unwrap_or(self.history.last_logged()),
             is_committed: committed.is_some(),
             epoch: self.epochs.current(),
         }
@@ -314,8 +331,30 @@ impl Shared {
         // was ever committed. That holds even if the role has ended. No other barrier proves it
         // (`gap-has-no-vote`).
         if self.epochs.handle_barrier_done(step) {
+            self.end_restore();
             self.standing = Standing::Whole;
         }
+    }
+
+    /// Reports it if this server's first ensemble has replaced its restored state
+    /// (`restore-is-not-undone`).
+    fn end_restore(&mut self) {
+        let Some(RestoreMarker { zxid, .. }) = self.restore.take() else { return };
+        if self.had_restore_point && self.history.epoch_starts().restore_point() != Some(zxid) {
+            warn!(
+                "Restore undone on this server: its state at zxid {zxid} was replaced by the \
+                 leader's data, which is not known to begin with that restore. To return to that state, \
+                 stop all members and restore each of them"
+            );
+            self.diagnostics.undone_restore = Some(zxid);
+        }
+    }
+
+    /// Returns the lowest epoch in which this server may lead after a restore; 0 if any will do.
+    pub(crate) fn min_epoch_after_restore(&self, now_ms: u64) -> i64 {
+        let marker = self.restore.as_ref().filter(|marker| marker.bump != Bump::Never);
+        let wall_ms = now_ms.cast_signed() + self.wall_offset_ms;
+        marker.map_or(0, |marker| bumped_epoch(marker, wall_ms).into())
     }
 
     /// The last proposed configuration, or the committed one if none is later.

@@ -24,9 +24,8 @@ const MAX_EXTENDED_ID: i64 = 254;
 /// ZooKeeper raises a smaller `commitLogCount` to this.
 const MIN_COMMIT_LOG_COUNT: u32 = 500;
 /// How to start with a server list that the record takes for an old one.
-const OVERRIDE_ADVICE: &str = "If the older server list is intended, stop all servers and follow \
-                               \"Shorten the server list\" in docs/runbooks/no-quorum.md, whose \
-                               step 4 moves oxkeeper.members aside";
+const OVERRIDE_ADVICE: &str = "If the older server list is intended, rebuild the ensemble with \
+                               --new-members, as described in docs/runbooks/recover.md";
 
 impl Loader {
     /// Reads members, groups and weights. Returns `None` after adding to `problems` if a line is

@@ -102,8 +102,9 @@ impl Disk for CopyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
         match mode {
             OpenMode::Create => Ok(Arc::new(NewFile(self.create(path)?))),
-            // No tool writes the session key.
-            OpenMode::CreatePrivate => Err(io::ErrorKind::Unsupported.into()),
+            OpenMode::CreatePrivate => {
+                Self { readers: Readers::Owner, ..*self }.open(path, OpenMode::Create)
+            }
             OpenMode::Read | OpenMode::ReadWrite => RealDisk.open(path, mode),
         }
     }

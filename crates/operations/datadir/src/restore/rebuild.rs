@@ -7,8 +7,8 @@ use crate::access::Readers;
 use crate::snapshot::{Snapshot, first_exact_zxid, load_from_disk};
 use crate::walk::walk;
 use crate::{Failure, OnProgress};
-use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
+use oxkeeper_proto::{EpochStarts, Zxid};
 use oxkeeper_store::walk::{DataFile, Files, Step};
 use oxkeeper_tree::{CHARSET_EXPLANATION, NoopSink, TreeOptions};
 use std::fs;
@@ -205,9 +205,22 @@ impl Rebuild<'_> {
         let readers = Readers::of_files([snapshot_directory, log_directory]);
         let state = Restored {
             is_unverified,
+            epoch_starts: self.epoch_starts_through(base),
             ..Restored::new(tree, base, file.name.clone(), readers.unwrap_or(Readers::Owner))
         };
         Ok(Replay { state, exact, mismatch, is_snapshot_unverified: is_unverified, obstacle: None })
+    }
+
+    /// Returns the recorded epoch starts up to a snapshot. The replay adds the later ones.
+    fn epoch_starts_through(&self, snapshot: Zxid) -> EpochStarts {
+        if snapshot == Zxid::ZERO {
+            return EpochStarts::for_empty_history();
+        }
+
+        // ZooKeeper does not update the record, and may have replaced the history.
+        let recorded =
+            Some(&self.files.record.epoch_starts).filter(|_| !self.files.has_zookeeper_run);
+        recorded.cloned().unwrap_or_default().joined(snapshot, EpochStarts::default())
     }
 
     /// Applies the logs up to the zxid `wanted`, or to their end, or to the first gap.
@@ -222,6 +235,7 @@ impl Rebuild<'_> {
                 }
                 Step::Record(at, record) => {
                     (self.progress)(record.payload.len() as u64);
+                    replay.state.epoch_starts.note(replay.state.zxid, at.zxid, record.payload);
                     match LoggedTxn::read(record.payload) {
                         Ok(logged) => replay.apply(&logged, self.ignores_digests),
                         Err(error) => {

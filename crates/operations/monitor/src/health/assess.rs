@@ -128,6 +128,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(digest_mismatch::finding(facts));
     drafts.extend(digest_dispute::finding(facts));
     drafts.extend(replaced_data::finding(facts));
+    drafts.extend(facts.undone_restore.map(replaced_data::undone_restore));
     drafts.extend(facts.former_member_id.map(former_member::finding));
     drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));
     drafts.extend(facts.connection_limits.iter().map(connections::finding));

@@ -102,6 +102,10 @@ pub struct Facts {
     pub is_mismatch_recorded: bool,
     /// The last replacement of this server's data after a digest mismatch.
     pub replaced_data: Option<ReplacedData>,
+    /// The restore point of this server, if a leader's other data has replaced that state.
+    pub undone_restore: Option<Zxid>,
+    /// Whether every voter has been heard, and too few of them have data to elect a leader.
+    pub has_too_few_with_data: bool,
     /// The connection limits that refuse clients.
     pub connection_limits: Vec<ReachedLimit>,
     /// The latest requests that exceeded `jute.maxbuffer`.

@@ -18,6 +18,7 @@ use log::info;
 use oxkeeper_config::{ServerConfig, args};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_proto::SessionId;
+use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State};
 use oxkeeper_replica::wire::request::ConnId;
@@ -41,6 +42,7 @@ const MAX_UNSENT_BYTES: usize = 256 << 20;
 struct Locked<'a> {
     reactors: &'a [MutexGuard<'a, Reactor>],
     fronts: &'a [&'a Front],
+    core: &'a Core,
     tree: &'a Tree,
     /// The connections that are preserved, in the order of the state.
     ids: Vec<ConnId>,
@@ -107,7 +109,7 @@ impl Exec<'_> {
             Err(busy) => return Ok(busy),
         };
 
-        let locked = Locked { reactors: &reactors, fronts: &fronts, tree: &tree, ids };
+        let locked = Locked { reactors: &reactors, fronts: &fronts, core: &core, tree: &tree, ids };
         let sockets: Vec<_> =
             locked.sockets().zip(state.connections.iter().map(|it| it.deadline_ms)).collect();
         let finish = || {
@@ -134,7 +136,7 @@ impl Exec<'_> {
         baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Refusal {
-        let Locked { reactors, fronts, tree, ids } = locked;
+        let Locked { reactors, fronts, core, tree, ids } = locked;
         let dispatcher = &self.server.dispatcher;
         debug_assert!(
             !dispatcher.has_unapplied(),
@@ -175,6 +177,8 @@ impl Exec<'_> {
             baseline.clients.difference(&ids.iter().copied().collect()).count();
         handoff_state.was_serving |= baseline.was_serving;
         handoff_state.members = Some(reload::config_node_text(tree));
+        let undone_restore = dispatcher.services.health.replacements.undone_restore(core.peer());
+        handoff_state.undone_restore = undone_restore.map(|zxid| zxid.0);
         state.extra = handoff_state.encode();
 
         let kept_fds: Vec<RawFd> =
@@ -249,6 +253,7 @@ impl Exec<'_> {
             replaced_data: replacements
                 .last()
                 .map(|it| (it.replaced_ms, it.mismatch.0, it.set_aside)),
+            undone_restore: None,
             has_unfinished_log_line: oxkeeper_monitor::logging::has_unfinished_line(),
             dropped_log_lines: oxkeeper_monitor::logging::dropped_lines(),
             auth_settings: revalidation::auth_settings(

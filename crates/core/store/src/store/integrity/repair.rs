@@ -2,7 +2,7 @@
 //! The server and the simulator both run [`repair`].
 
 use super::{Corruption, Gap, Part};
-use crate::disk::atomic_file::set_aside_corrupt;
+use crate::disk::atomic_file::set_aside;
 use crate::disk::state_files::StateFile;
 use crate::disk::{OpenMode, is_no_space};
 use crate::names;
@@ -186,7 +186,7 @@ impl Store {
             self.own_snapshots.retain(|(name, _)| !path.ends_with(name));
             // The new snapshot could get the same name, and would replace the corrupt file.
             if zxid == applied {
-                set_aside_corrupt(&self.disk, path)?;
+                set_aside(&self.disk, path, "corrupt")?;
             }
         }
         Ok(())

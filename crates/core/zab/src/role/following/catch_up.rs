@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::election::exclusions::RESTORED_EPOCH;
 use crate::history::Lookup;
 use crate::history::check::compare_epochs;
+use crate::history::restore::is_other_history;
 use crate::interface::input::LearnerPort;
 use crate::interface::output::{Output, PeerStep, RoleChange};
 use crate::interface::role_end::{ProtocolError, RoleEnd};
@@ -323,6 +324,10 @@ impl Following {
 
         // This is the last moment to refuse. A snapshot is only staged so far, and the old files
         // still count if the role ends here (`staged-until-complete`).
+        let leader_starts = shared.history.epoch_starts();
+        if shared.restore.as_ref().is_some_and(|marker| is_other_history(marker, leader_starts)) {
+            self.check_committed(shared, HistoryMatch::Lacks)?;
+        }
         if self.guards_commits() {
             self.check_committed(shared, self.compare_committed(shared))?;
         }

@@ -108,7 +108,7 @@ impl Leading {
         if promised >= MAX_EPOCH {
             return Err(RoleEnd::EpochsExhausted);
         }
-        self.epoch = promised + 1;
+        self.epoch = (promised + 1).max(shared.min_epoch_after_restore(now_ms));
 
         if shared.last_seen().version == 0 {
             // The first leader of a dynamic ensemble numbers its configuration, so that it outranks

@@ -9,9 +9,8 @@ use oxkeeper_zab::{JoinStep, Obstacle, Role, Sid};
 /// A synchronisation that takes longer than this is a warning instead of a note.
 const LONG_CATCH_UP_MS: u64 = 60_000;
 /// How to give up voters that the membership record still has.
-pub(super) const SHORTEN_ADVICE: &str = "Only if the servers are permanently lost: shorten the \
-     server list as described in docs/runbooks/no-quorum.md, including step 4, which moves \
-     oxkeeper.members aside";
+pub(super) const SHORTEN_ADVICE: &str = "Only if the servers are permanently lost: see \
+     docs/runbooks/no-quorum.md, which changes the server list with --new-members";
 
 /// Returns why the server does not serve; nothing if it does.
 pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFinding> {
@@ -66,8 +65,8 @@ fn reasons_for_waiting(
         !contact.is_connected && age_ms(facts, contact.changed_ms) <= grace_period_ms(facts)
     }));
 
+    let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
     if !is_refused && !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
-        let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
         let message = format!("no quorum: {} missing", servers_are(&missing));
         let remedy = no_quorum_remedy(ensemble);
         drafts.push(DraftFinding::new(Kind::NoQuorum, severity, message, remedy));
@@ -80,8 +79,8 @@ fn reasons_for_waiting(
         !matches!(obstacle, Obstacle::UnheardVoter(_)) && obstacle.member().is_some_and(may_be_gone)
     };
     if let Some(obstacle) = obstacle.filter(|obstacle| is_refused || !is_outdated(obstacle)) {
-        let draft =
-            DraftFinding::new(kind_of(obstacle), severity, obstacle.problem(), obstacle.remedy());
+        let remedy = remedy_for(obstacle, &missing, facts.has_too_few_with_data);
+        let draft = DraftFinding::new(kind_of(obstacle), severity, obstacle.problem(), remedy);
         drafts.push(DraftFinding { member: obstacle.member(), ..draft });
     }
 
@@ -104,6 +103,23 @@ fn reasons_for_waiting(
     }
 
     drafts.into_iter().map(|draft| draft.since(facts.service.since_ms)).collect()
+}
+
+/// A missing voter may have the latest data, so a rebuild is advised only if none is missing.
+fn remedy_for(obstacle: Obstacle, missing: &[Sid], has_too_few_with_data: bool) -> String {
+    let lacks_data =
+        matches!(obstacle, Obstacle::Gap | Obstacle::Newcomer | Obstacle::VoteUncounted(_));
+    if lacks_data && !missing.is_empty() {
+        format!("{} missing: {}", servers_are(missing), obstacle.remedy())
+    } else if lacks_data && has_too_few_with_data {
+        format!(
+            "all voters run, but too few have data. Check that their disks are mounted. With two \
+             voters, run `oxkeeper discard` on the one without data. Otherwise rebuild the ensemble from a survivor's files or a backup: {}",
+            Obstacle::REBUILD
+        )
+    } else {
+        obstacle.remedy()
+    }
 }
 
 fn no_quorum_remedy(ensemble: &EnsembleFacts) -> String {

@@ -1,10 +1,12 @@
 //! The health check `data-replaced`. After a digest mismatch, a member replaces its data with the
 //! leader's snapshot. Even a quorum may be wrong, if one of its voters had to copy a wrong leader,
-//! so the old files may have the only copy of some writes.
+//! so the old files may have the only copy of some writes. A restored member also
+//! replaces its data if its leader was not restored to the same state.
 
 use super::{DraftFinding, age_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_proto::Zxid;
+use oxkeeper_zab::Obstacle;
 
 const RETENTION_MS: u64 = 24 * 3_600_000;
 /// The message names only this many of the newest files. Without purging, there can be thousands.
@@ -44,6 +46,18 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
     // Findings with different subjects count as different findings. With the zxid as the subject, a
     // second replacement is logged even while the first is still reported.
     Some(draft.since(*replaced_ms).with_subject(mismatch.to_string()))
+}
+
+pub(super) fn undone_restore(zxid: Zxid) -> DraftFinding {
+    let message = format!(
+        "the restore of this server was undone: its state at zxid {zxid} was replaced by the \
+         leader's data, which is not known to begin with that restore"
+    );
+    let remedy = format!(
+        "to return to the restored state, {}. To keep the leader's data, restart this server",
+        Obstacle::REBUILD
+    );
+    DraftFinding::new(Kind::DataReplaced, Severity::Warning, message, remedy)
 }
 
 #[cfg(test)]

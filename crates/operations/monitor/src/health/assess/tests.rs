@@ -44,6 +44,8 @@ pub(super) fn standalone_facts() -> Facts {
         digest_mismatch: None,
         is_mismatch_recorded: false,
         replaced_data: None,
+        undone_restore: None,
+        has_too_few_with_data: false,
         disk_errors: disk_errors::DiskErrors::default(),
         connection_limits: Vec::new(),
         oversized_requests: None,
