@@ -18,6 +18,7 @@ mod network;
 mod observer_restarts;
 mod passwords;
 mod quiet_phase;
+mod rebuilds;
 mod recovery;
 mod reloads;
 mod report;

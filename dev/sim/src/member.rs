@@ -264,6 +264,7 @@ impl Member {
                     EpochError::Invalid(_) => ExitReason::Corrupt(error.to_string()),
                 },
             )?;
+        durable.wall_offset_ms = now.wall_ms - now.mono_ms.cast_signed();
         if !accept_known_mismatch(&mut tree, &store, true) && !recovery.digest_matches {
             durable.mark_diverged();
         }

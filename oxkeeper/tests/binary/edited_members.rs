@@ -52,6 +52,11 @@ fn use_dynamic_file(ensemble: &Ensemble, name: &str, lines: &str) {
     fs::write(&config, fs::read_to_string(&config).unwrap().replace(&before, name)).unwrap();
 }
 
+fn move_record_aside(ensemble: &Ensemble) {
+    let record = ensemble.home(1).join("version-2/oxkeeper.members");
+    fs::rename(&record, record.with_extension("members.aside")).unwrap();
+}
+
 /// Starts server 1 twice. It must lead alone, with its data, and list only itself.
 fn assert_serves_alone(ensemble: &mut Ensemble) {
     for start in ["first", "second"] {
@@ -106,11 +111,11 @@ fn a_static_list_from_before_the_record_is_not_an_edit() {
     fs::copy(ensemble.home(1).join("zoo.cfg.bak"), ensemble.home(1).join("zoo.cfg")).unwrap();
     ensemble.spawn(1);
     let rest = ensemble.expect(1, "hlth", "servers 2 and 3 are missing");
-    assert!(rest.contains("step 4"), "{rest}");
+    assert!(rest.contains("--new-members"), "{rest}");
     ensemble.kill_all();
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    assert!(run_step(&ensemble, MOVE_RECORD));
+    move_record_aside(&ensemble);
     assert_serves_alone(&mut ensemble);
 }
 
@@ -158,7 +163,7 @@ fn a_dynamic_file_from_before_the_record_is_not_an_edit() {
         let rest = ensemble.expect(1, "hlth", "but servers 2 and 3 are missing");
         let version = current.extension().unwrap().display();
         assert!(rest.contains(&format!("ends in .dynamic.{version},")), "{rest}");
-        assert!(rest.contains("step 4"), "{rest}");
+        assert!(rest.contains("--new-members"), "{rest}");
         ensemble.kill_all();
     }
 
@@ -181,7 +186,7 @@ fn reconfig_fails_while_the_file_name_gives_a_version_above_the_data() {
     assert!(!is_accepted(&mut ensemble));
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    assert!(run_step(&ensemble, MOVE_RECORD));
+    move_record_aside(&ensemble);
     assert!(is_accepted(&mut ensemble));
 }
 
@@ -198,7 +203,7 @@ fn health_names_a_pending_configuration_and_the_runbook_discards_it() {
     ensemble.kill_all();
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    assert!(run_step(&ensemble, MOVE_RECORD));
+    move_record_aside(&ensemble);
     assert_serves_alone(&mut ensemble);
 }
 
@@ -230,20 +235,26 @@ fn a_member_that_had_missed_a_discarded_reconfiguration_shows_the_new_list() {
     assert_eq!(shown(3), shown(1));
 }
 
-/// Runs a block of the runbook on server 1, the only survivor. Returns whether it has succeeded.
+/// Runs a block of the runbooks on server 1, the only survivor. Returns whether it has succeeded.
 fn run_step(ensemble: &Ensemble, step: usize) -> bool {
-    let page = Page::read("docs/runbooks/no-quorum.md");
-    let blocks: Vec<_> =
-        page.examples("sh").filter(|block| block.section == "Shorten the server list").collect();
-    assert_eq!(blocks.len(), 4, "each block of the runbook needs a test");
+    let mut blocks = Vec::new();
+    for (page, section) in
+        [("recover", "Change the server list"), ("no-quorum", "Disaster recovery")]
+    {
+        let page = Page::read(&format!("docs/runbooks/{page}.md"));
+        let examples = page.examples("sh").filter(|block| block.section == section);
+        blocks.extend(examples.map(|block| block.text.clone()));
+    }
+    assert_eq!(blocks.len(), 3, "each block of the runbooks needs a test");
 
     let binaries = Path::new(crate::binary()).parent().unwrap();
     let mut shell = Command::new("sh");
     shell
-        .args(["-ec", &blocks[step].text])
+        .args(["-ec", &blocks[step]])
         .env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()))
         .env("CONFIG", ensemble.home(1).join("zoo.cfg"))
-        .env("DATA_DIR", ensemble.home(1))
+        .env("SOURCE", ensemble.home(1))
+        .current_dir(ensemble.home(1))
         .env("SERVERS", ensemble.server_lines(1).trim())
         .env("SURVIVOR", ensemble.address(1).to_string());
     let output = shell.output().unwrap();
@@ -252,9 +263,8 @@ fn run_step(ensemble: &Ensemble, step: usize) -> bool {
 }
 
 const WRITE_LIST: usize = 0;
-const MOVE_RECORD: usize = 1;
-const CHECK: usize = 2;
-const DISCARD_MEMBERSHIP: usize = 3;
+const RESTORE: usize = 1;
+const DISCARD_MEMBERSHIP: usize = 2;
 
 #[test]
 fn the_runbook_recovers_a_reconfigured_ensemble() {
@@ -267,12 +277,26 @@ fn the_runbook_recovers_a_reconfigured_ensemble() {
     ensemble.kill_all();
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    assert!(run_step(&ensemble, MOVE_RECORD));
-    assert_serves_alone(&mut ensemble);
+    let (code, output) = ensemble.run(1, "restore --from . --config zoo.cfg --move-aside");
+    assert_eq!((code, output.matches("server.").count()), (1, 4), "both lists: {output}");
 
-    ensemble.spawn(1);
-    ensemble.expect(1, "srvr", "Mode: leader");
-    assert!(run_step(&ensemble, CHECK));
+    let next = ensemble.home(1).join("zoo.cfg.dynamic.next");
+    fs::write(&next, format!("{}version=100000001\n", ensemble.server_lines(4))).unwrap();
+    assert!(run_step(&ensemble, RESTORE));
+    assert!(!next.exists());
+    assert_serves_alone(&mut ensemble);
+}
+
+#[test]
+fn a_rebuild_with_the_same_members_keeps_the_record() {
+    let ensemble = grown_ensemble();
+    let (code, output) = ensemble.run(1, "restore --from ../3 --config zoo.cfg --move-aside");
+    assert_eq!(code, 0, "{output}");
+    assert!(ensemble.home(1).join("version-2/oxkeeper.members").exists());
+
+    ensemble.configure(1, 3, "oxkeeper.autoReconfig=true");
+    let (code, output) = ensemble.run(1, "restore --from ../3 --config zoo.cfg --move-aside");
+    assert_eq!(code, 0, "{output}");
 }
 
 #[test]
@@ -286,7 +310,7 @@ fn the_runbook_recovers_an_ensemble_without_reconfiguration() {
     ensemble.kill_all();
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    assert!(run_step(&ensemble, MOVE_RECORD));
+    assert!(run_step(&ensemble, RESTORE));
     assert_serves_alone(&mut ensemble);
 }
 

@@ -19,6 +19,7 @@ mod manual;
 mod membership_changes;
 mod network_backup;
 mod quorum_certificates;
+mod recovery;
 mod released_files;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod restart;

@@ -139,8 +139,9 @@ restore:
   snapshot: ""
   # Defaults to backup.existingClaim.
   existingClaim: ""
-  # Added to the snapshot's epoch, so that clients that have seen later zxids can connect.
-  bumpEpoch: 1000
+  # Added to the snapshot's epoch. If it is unset, the server chooses an epoch at which clients that
+  # have seen later zxids can connect.
+  bumpEpoch: null
   # Passes --ignore-digests, which restores a snapshot that may lack changes.
   ignoreDigests: false
 

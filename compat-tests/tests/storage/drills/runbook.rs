@@ -81,7 +81,7 @@ fn remove_obstacles(cluster: &mut Cluster) {
     }
 }
 
-/// The conditions of "Resynchronise a member" in corrupt-data.md.
+/// Whether a member must be emptied, which is safe only while all others serve.
 fn needs_resynchronisation(cluster: &Cluster, index: usize) -> bool {
     let machine = &cluster.machines[index];
     let has_lost = cluster.oracle.has_lost(index);
@@ -108,7 +108,7 @@ fn recover_from_disaster(cluster: &mut Cluster) {
     }
 }
 
-/// "To keep this server's data" in cannot-join.md. Starts a majority of the stopped servers.
+/// Keeps one server's data without `restore`, as ZooKeeper's operators do. Starts a majority of the stopped servers.
 fn rebuild_from(cluster: &mut Cluster, source: usize) {
     let others: Vec<usize> = cluster.indices().filter(|index| *index != source).collect();
     for &index in &others {

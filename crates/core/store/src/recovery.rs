@@ -289,9 +289,8 @@ fn check_without_snapshot(
                 location.snapshots.display(),
                 notes.join("; ")
             ),
-            "Restore a snapshot from a backup. Or, if the other servers have a quorum, move the \
-             version-2 directories aside, keep them, and restart the server so that it syncs from \
-             the leader.",
+            "Restore a backup. Or, on an ensemble member, run `oxkeeper discard --config ZOO_CFG`, \
+             and restart the server so that it syncs from the leader.",
         ));
     }
 

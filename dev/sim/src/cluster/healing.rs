@@ -182,7 +182,9 @@ impl Cluster {
     /// Lets an operator empty such members, as their log says.
     fn wipe_refused_members(&mut self) {
         for host in 0..self.hosts.len() {
-            if self.is_refused_after_restore(host) && self.has_quorum_without(host) {
+            let is_spare = self.has_quorum_without(host)
+                || self.oracle_voter.is_some_and(|voter| voter != host);
+            if self.is_refused_after_restore(host) && is_spare {
                 self.report.note_excuse(Counter::RefusedAfterRestore);
                 self.stop_server(host, None);
                 self.wipe_data(host);

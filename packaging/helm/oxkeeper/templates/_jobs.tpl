@@ -96,7 +96,9 @@ args:
   {{- if .Values.restore.ignoreDigests }}
   - --ignore-digests
   {{- end }}
-  - --bump-epoch={{ .Values.restore.bumpEpoch | default 1000 | int }}
+  {{- if not (kindIs "invalid" .Values.restore.bumpEpoch) }}
+  - --bump-epoch={{ .Values.restore.bumpEpoch | int }}
+  {{- end }}
 resources: {{ toJson .Values.resources }}
 volumeMounts:
   {{- include "oxkeeper.dataMounts" . | nindent 2 }}

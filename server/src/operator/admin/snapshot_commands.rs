@@ -29,7 +29,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restored. Stop all \
                                      members, run `oxkeeper restore --from BACKUP --config zoo.cfg \
                                      --move-aside` on each, then start them \
-                                     (docs/operate/backup.md)";
+                                     (docs/runbooks/recover.md)";
 
 impl AdminServer {
     /// Writes a snapshot to `dataDir`, streams one to the caller, or both. With `saved`, it only

@@ -640,9 +640,9 @@ impl EpochFiles {
         Corrupt {
             reason: format!("{reason} (in {}).", self.directory.display()),
             remedy:
-                "If the other servers have a quorum: move this version-2 directory aside, keep it, \
-                 and restart the server so that it syncs from the leader. Otherwise restore the \
-                 epoch files from a backup."
+                "If the other servers have the data, run `oxkeeper discard --config ZOO_CFG`, and \
+                 restart the server. Otherwise restore the ensemble from this server's files; see \
+                 docs/runbooks/recover.md."
                     .to_owned(),
         }
     }

@@ -106,9 +106,9 @@ impl Tail {
 }
 
 const CORRUPT_LOG: &str = "The transaction log is corrupt: ";
-const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2 directories \
-                          aside, keep them, and restart the server so that it syncs from the \
-                          leader. Standalone: restore a backup or, if you accept losing their \
+const REMEDY_LOG: &str = "Ensemble member: run `oxkeeper discard --config ZOO_CFG`, and restart \
+                  the server so that it syncs from the leader. \
+                  Standalone: restore a backup or, if you accept losing their \
                           transactions, move this log and all later ones away. If this \
                           follows a shutdown on a full disk, see \"Gap in the log\" in the \
                           runbook corrupt-data.md first.";
@@ -278,8 +278,9 @@ pub(super) fn uncovered_snapshot_error(zxid: Zxid, base: Zxid, last: Zxid) -> Co
         "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {base} with the \
          transaction logs (up to zxid {last}) leads to the same state."
     );
-    let remedy = "If the other servers have a quorum: move the version-2 directories aside, keep \
-                  them, and restart the server so that it syncs from the leader. Standalone: \
+    let remedy = "Ensemble member: run `oxkeeper discard --config ZOO_CFG`, and restart \
+                  the server so that it syncs from the leader. \
+                  Standalone: \
                   restore the snapshot from a backup, or remove it to start from the older one.";
     corrupt(reason, remedy)
 }
@@ -309,8 +310,9 @@ pub(super) fn fallback_error(
         notes.join("; "),
         fault.reason.trim_start_matches(CORRUPT_LOG)
     );
-    let remedy = "If the other servers have a quorum: move the version-2 directories aside, keep \
-                  them, and restart the server so that it syncs from the leader. Standalone: keep \
+    let remedy = "Ensemble member: run `oxkeeper discard --config ZOO_CFG`, and restart \
+                  the server so that it syncs from the leader. \
+                  Standalone: keep \
                   the logs, and replace that snapshot with an intact copy, or restore a backup. If \
                   you have neither and accept losing data, remove the snapshot, and follow the \
                   message of the next start.";

@@ -42,8 +42,8 @@ pub fn unreadable_error(error: &io::Error) -> Corrupt {
     corrupt(
         format!("Cannot verify that the data is complete: {error}."),
         "Correct the owner and permissions of that file, or check the disk, and restart. If it \
-         stays unreadable and the other servers have a quorum, move the version-2 directories \
-         aside. Do not move only that file: this server could then vote with incomplete data.",
+         stays unreadable, run `oxkeeper discard --config ZOO_CFG`. \
+         Do not move only that file: this server could then vote with incomplete data.",
     )
 }
 
@@ -62,7 +62,7 @@ fn refusal(path: &Path, replacement: &Path) -> Corrupt {
         path.display()
     );
     let remedy = format!(
-        "Follow the runbook startup-failure.md: resynchronise a member from its leader, or check \
+        "Follow the runbook startup-failure.md: run `oxkeeper discard` on a member, or check \
          that no transaction log is missing, delete {} and restart.",
         replacement.display()
     );

@@ -190,9 +190,8 @@ impl Obstacle {
             ),
             Self::VoterInLaterEpoch(sid) => format!(
                 "compare the server list (the server.N lines) of this server with that of server \
-                 {sid}. To join its ensemble, stop this server, move its version-2 directory \
-                 aside and keep it, since its data will be replaced, and list all voters. To found \
-                 another ensemble, remove server {sid} from the list. Then start this server again"
+                 {sid}. To join its ensemble, list all voters, {DISCARD}. To found another \
+                 ensemble, remove server {sid} from the list, and restart this server"
             ),
             Self::UnheardVoter(sid) => format!(
                 "if server {sid} runs, check that its server.N lines have this server's address, \

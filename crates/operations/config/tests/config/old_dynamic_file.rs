@@ -33,7 +33,7 @@ fn awaited_version(has_current_file: bool) -> Option<u64> {
     let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!() };
     let loaded = oxkeeper_config::load(&request).unwrap();
     let notice = loaded.notices.iter().find(|it| it.message.contains("zoo.cfg.dynamic.20000001f"));
-    assert!(notice.unwrap().message.contains("step 4"));
+    assert!(notice.unwrap().message.contains("--new-members"));
     loaded.config.ensemble.unwrap().known_configs().last_seen.map(|config| config.version)
 }
 
