@@ -203,7 +203,7 @@ fn health_names_a_pending_configuration_and_the_runbook_discards_it() {
     ensemble.kill_all();
 
     assert!(run_step(&ensemble, WRITE_LIST));
-    move_record_aside(&ensemble);
+    assert!(run_step(&ensemble, RESTORE));
     assert_serves_alone(&mut ensemble);
 }
 
