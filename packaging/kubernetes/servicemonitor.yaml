@@ -19,5 +19,8 @@ spec:
       relabelings:
         # The alerts and the dashboard look for these labels.
         - { targetLabel: job, replacement: zookeeper }
-        - { targetLabel: ensemble, replacement: default/oxkeeper }
+        # NAMESPACE/NAME, with the namespace in which this file is applied.
+        - sourceLabels: [__meta_kubernetes_namespace]
+          targetLabel: ensemble
+          replacement: $1/oxkeeper
 

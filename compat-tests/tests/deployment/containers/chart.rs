@@ -261,6 +261,27 @@ fn helm_upgrade_from_the_previous_chart_keeps_immutable_fields() {
     assert_eq!(upgraded.pod(), Manifests::parse(&manifest("kubernetes/oxkeeper.yaml")).pod());
 }
 
+/// Returns the labels that a ServiceMonitor gives to the pods of a namespace.
+fn target_labels(monitor: &Value, namespace: &str) -> String {
+    let label = |rule: &Value| {
+        let has_namespace = rule["sourceLabels"] == json!(["__meta_kubernetes_namespace"]);
+        let source = if has_namespace { namespace } else { "" };
+        let value = text(&rule["replacement"]).replace("$1", source);
+        format!("{}={value:?},", text(&rule["targetLabel"]))
+    };
+    array_items(&monitor["spec"]["endpoints"][0]["relabelings"]).iter().map(label).collect()
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn helm_manifest_labels_the_ensemble_with_the_namespace_in_which_it_is_applied() {
+    let manifests = Manifests::parse(&manifest("kubernetes/servicemonitor.yaml"));
+    assert_eq!(
+        target_labels(manifests.object("ServiceMonitor"), "staging"),
+        r#"job="zookeeper",ensemble="staging/oxkeeper","#
+    );
+}
+
 #[test]
 #[ignore = "needs helm"]
 fn helm_scopes_alerts_and_dashboards_to_their_ensemble() {
@@ -278,12 +299,7 @@ fn helm_scopes_alerts_and_dashboards_to_their_ensemble() {
             assert_eq!(object["metadata"]["labels"]["release"], release);
         }
         write_file(&directory.path, namespace, &rules["spec"].to_string());
-        let label =
-            |rule: &Value| format!("{}={},", text(&rule["targetLabel"]), rule["replacement"]);
-        let labels: String = array_items(&monitor["spec"]["endpoints"][0]["relabelings"])
-            .iter()
-            .map(label)
-            .collect();
+        let labels = target_labels(monitor, namespace);
         let mut add = |metric: &str, pod: usize, value: u8| {
             let name = format!("{metric}{{{labels}namespace=\"{namespace}\",instance=\"{pod}\"}}");
             series.push(json!({"series": name, "values": format!("{value}x9")}));

@@ -17,5 +17,8 @@ spec:
       relabelings:
         # The alerts and the dashboard look for these labels.
         - { targetLabel: job, replacement: zookeeper }
-        - { targetLabel: ensemble, replacement: {{ include "oxkeeper.ensemble" . }} }
+        # NAMESPACE/NAME, with the namespace in which this file is applied.
+        - sourceLabels: [__meta_kubernetes_namespace]
+          targetLabel: ensemble
+          replacement: $1/{{ include "oxkeeper.name" . }}
 {{- end }}
