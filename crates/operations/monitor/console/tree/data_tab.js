@@ -117,7 +117,7 @@ function isVisible(requested) {
 
 /** @param {?Znode} content */
 function showFirstResponse(content) {
-  // After a login, the operator may see the Stat for the first time.
+  // After a login, the operator may see the Stat for the first time. No edit expects a hidden one.
   const wasHidden = expected !== null && !expected.czxid;
   if (isOpening || wasHidden) expected = content?.stat ?? null;
   isOpening = false;
@@ -174,7 +174,9 @@ function showStat(response) {
 function showChangeNotice() {
   const { content } = znode;
   const conflict = describeConflict();
-  if (!conflict || !content) {
+  // An edit may replace only data that the operator has seen. It therefore keeps `expected` while
+  // the znode is unreadable, as after a mistyped password.
+  if (!conflict || !content || (valuePane.isEditing && !content.may_read)) {
     showNotice(conflict);
   } else if (valuePane.visibleZnode === content) {
     showNotice(conflict, { label: 'Acknowledge', run: acknowledge });
