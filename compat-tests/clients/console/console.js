@@ -91,7 +91,7 @@ async function alone([base]) {
     return cells[0] === '/load/x' && Number(cells[1]) > 0 && Number(cells[2]) > 0;
   });
   await has('#by-data', '/big');
-  await has('#searched', 'All ');
+  await has('#searched', 'within the last minute');
   await picture('busy-dark');
 
   // A reload and a new window show the same part, in the same colours.
@@ -228,6 +228,9 @@ async function missing([base]) {
   await has('#findings', 'is missing');
   await has('#members tr.bad', 'missing since');
   await has('#events', 'is missing');
+  // Only this server knows its own uptime, and only a running member reports its port.
+  assert.strictEqual((await text('#members')).split('up since').length, 2);
+  await until(() => document.querySelector('#scope').textContent.split('(port guessed)').length === 2);
   await picture('member-missing');
 
   // The history names a client of the other member.

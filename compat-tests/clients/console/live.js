@@ -15,12 +15,14 @@ const PREFIX = '/ensemble/zk1';
  * @param {{ has: Function, text: Function, picture: Function, dialogs: { accepts: boolean, last: string } }} helpers
  */
 async function createFixture(page, base, helpers) {
-  /** @type {{ intercept: (url: URL) => unknown }} */
+  /** @type {{ intercept: (url: URL, response: http.ServerResponse) => unknown }} */
   const hooks = { intercept: () => {} };
   const proxy = http.createServer(async (request, response) => {
     assert(request.url.startsWith(PREFIX + '/'), request.url);
     const url = new URL(base + request.url.slice(PREFIX.length));
-    await hooks.intercept(url);
+    await hooks.intercept(url, response);
+    if (response.writableEnded) return;
+
     const upstream = http.request(url, { method: request.method, headers: request.headers });
     upstream.on('response', reply =>
       reply.pipe(response.writeHead(reply.statusCode, reply.headers)),
@@ -211,6 +213,27 @@ async function otherTabsNoticeChanges({ page, show, write, has }) {
 }
 
 /** @param {Fixture} fixture */
+async function failedSearchCanBeRepeated({ page, hooks, show, has, text }) {
+  await show('/searched', 'found');
+  let searchCount = 0;
+  hooks.intercept = (url, response) => {
+    if (url.pathname === '/api/changes' && ++searchCount === 1) response.writeHead(503).end();
+  };
+  await page.click('#tab-history');
+  await has('#notice', 'The last search failed: The server did not respond.');
+
+  // A search reads the transaction logs, so polls do not repeat it.
+  for (let count = 0; count < 2; count++) {
+    await page.waitForResponse(response => response.url().includes('parts=stat'));
+  }
+  assert.equal(searchCount, 1);
+
+  await page.click('#notice-action');
+  await has('#changes', 'found');
+  assert.deepEqual([await text('#notice-text'), await text('#note')], ['', '']);
+}
+
+/** @param {Fixture} fixture */
 async function childrenAreSortedNaturallyAndMarked({ page, show, write, has, picture }) {
   const names = () => page.$$eval('#children a', links => links.map(link => link.textContent));
   await show('/sorted', '');
@@ -229,6 +252,30 @@ async function childrenAreSortedNaturallyAndMarked({ page, show, write, has, pic
   await picture('live-children');
 }
 
+/** @param {Fixture} fixture */
+async function linksDoNotPassAGuessAsKnown({ page, origin, hooks, has }) {
+  const health = await (await fetch(`${origin}${PREFIX}/api/health`)).json();
+  const members = ['a', 'a', 'a', 'b'].map((host, index) => ({
+    sid: index + 1,
+    is_self: index === 0,
+    state: 'unknown',
+    address: `${host}:${2888 + index}`,
+  }));
+  const answers = {
+    '/api/health': { ...health, members },
+    '/api/consoles': { consoles: [{ member: 2, port: 8082 }] },
+  };
+  hooks.intercept = ({ pathname }, response) => {
+    if (!answers[pathname]) return;
+    response.setHeader('Content-Type', 'application/json').end(JSON.stringify(answers[pathname]));
+  };
+
+  await page.click('#to-watches');
+  await has('#scope', 'server 2, server 3 (port unknown), server 4 (port guessed)');
+  const hosts = await page.$$eval('#scope a', links => links.map(link => link.host));
+  assert.deepEqual(hosts, ['a:8082', `b:${new URL(origin).port}`]);
+}
+
 /**
  * @param {Parameters<typeof createFixture>} parameters
  * @returns {Promise<string>} The proxy's origin.
@@ -243,7 +290,9 @@ async function testLiveTree(...parameters) {
     breakingJsonAsksFirst,
     slowSaveLocksTheEditor,
     otherTabsNoticeChanges,
+    failedSearchCanBeRepeated,
     childrenAreSortedNaturallyAndMarked,
+    linksDoNotPassAGuessAsKnown,
   ]) {
     fixture.hooks.intercept = () => {};
     await test(fixture);

@@ -40,6 +40,8 @@ async function loadIsShownWithoutHiddenNames(fixture) {
     await has('#busy-paths', pattern);
   }
   await has('#busiest', '/*');
+  await has('#busy-text', 'Log in as the superuser');
+  await has('#searched', 'are omitted, with their subtrees');
   assert.doesNotMatch(await everything(page), /classified/);
 
   await has('#scope', 'only for the clients of server 1');
@@ -78,6 +80,8 @@ async function ownersAreCurrentOrHidden(fixture) {
 
   const release = hang(fixture);
   await has('#verdict', 'Server not responding');
+  await has('#findings', 'What to do: run oxkeeper status');
+  await has('#findings a', 'server 2');
   await page.waitForSelector('#lock', { hidden: true });
   await go(fixture, '#/overview');
   await has('#members', 'cannot be reached');
@@ -95,6 +99,7 @@ async function wrongPasswordCanBeCorrected(fixture) {
   await has('#data-title', 'permission denied');
   await page.type('#password', 'password\n');
   await has('#value', 'confidential');
+  assert.equal(await text('#notice-text'), '');
 
   await page.keyboard.press('Enter');
   assert.equal(await text('#account summary'), 'Logged in as user');
@@ -128,6 +133,36 @@ async function editIsNotDiscardedSilently(fixture) {
   await has('#value', 'confidential');
   assert.equal(await page.$eval('#data', editor => editor.value), 'draft confidential');
   await page.click('#cancel');
+}
+
+/** @param {Fixture} fixture */
+async function wrongPasswordAcknowledgesNoChange({ page, base, has, write }) {
+  await page.locator('#edit').click();
+  await page.keyboard.type('draft ');
+  await logIn(page, 'user', 'wrong');
+  await has('#notice', 'Your access to the znode has changed');
+
+  // Accepts whatever the notice offers: "Show current data", then "Acknowledge".
+  for (let count = 0; count < 2; count++) await page.$eval('#notice-action', it => it.click());
+  await write('set', '/private', 'theirs');
+  await logIn(page, 'user', 'password');
+  await has('#acl', 'digest:user');
+  await page.click('#save');
+  await page.waitForFunction(() => document.querySelector('#note').textContent);
+
+  const headers = { Authorization: 'digest user:password' };
+  const stored = async () =>
+    (await (await fetch(`${base}/api/node?path=/private`, { headers })).json()).data;
+  assert.equal(await stored(), 'theirs');
+  await has('#note', 'from version 0 to 1. Nothing was saved.');
+
+  // Once the operator has seen the change, the draft can replace it.
+  await page.click('#notice-action');
+  await has('#value', 'theirs');
+  await page.click('#notice-action');
+  await page.click('#save');
+  await has('#note', 'Done.');
+  assert.equal(await stored(), 'draft confidential');
 }
 
 /** @param {Fixture} fixture */
@@ -203,6 +238,7 @@ async function testAsUser(page, base, helpers, others) {
     ownersAreCurrentOrHidden,
     wrongPasswordCanBeCorrected,
     editIsNotDiscardedSilently,
+    wrongPasswordAcknowledgesNoChange,
     errorsAreNamed,
     childListKeepsSpacesAndItsPosition,
     logoutClearsThePageWhileTheServerHangs,
@@ -225,6 +261,7 @@ async function testRemoteCaller(page, base, { has, picture }) {
     await has('#refused', 'oxkeeper.console.enabled');
 
     const shown = await visibleText();
+    assert.match(shown, /The console and its API show znodes and clients only/);
     assert.equal(shown.split('oxkeeper.console.enabled').length, 2, shown);
     assert.match(shown, /Healthy|Serving clients/);
     assert.doesNotMatch(shown, /per second|No data|No recent|Busiest|Watched|Searching/);

@@ -93,6 +93,25 @@ fn children_are_marked_only_if_the_caller_may_read_their_stat() {
 }
 
 #[test]
+fn largest_znodes_include_protected_subtrees_only_for_the_superuser() {
+    let (_server, admin, mut client) = start();
+    client.call_ok(&request::create_acl("/vault", &[acl(ALL, "auth", "")]));
+    client.call_ok(&request::create("/vault/large", &"x".repeat(90_000)));
+
+    let all = get(admin, "/api/largest", Some("super:secret"));
+    assert_eq!(all["by_data"][0], json!({"path": "/vault/large", "size": 90_000}));
+    assert_eq!(all["omits_protected"], false);
+
+    // The superuser's cached search reveals neither names nor counts to others.
+    for credentials in [None, Some(ALICE)] {
+        let public = get(admin, "/api/largest", credentials);
+        assert!(!public.to_string().contains("vault"), "{public}");
+        assert_eq!(public["searched"].as_u64().map(|count| count + 2), all["searched"].as_u64());
+        assert_eq!(public["omits_protected"], true);
+    }
+}
+
+#[test]
 fn reads_of_absent_paths_count_for_their_parent_unless_the_caller_is_the_superuser() {
     let (_server, admin, mut client) = start();
     client.call_ok(&request::create("/app", ""));

@@ -156,8 +156,10 @@ pub struct LargestNodes {
     pub searched: usize,
     /// The limit of `searched`.
     pub most: usize,
-    /// Whether the search covered the entire tree.
+    /// Whether the search stayed within that limit.
     pub is_whole: bool,
+    /// Whether it skipped znodes that are not world-readable, if there are any, and their subtrees.
+    pub omits_protected: bool,
     pub by_data: Vec<LargeNode>,
     pub by_children: Vec<LargeNode>,
 }

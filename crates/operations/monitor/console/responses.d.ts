@@ -105,6 +105,7 @@ export interface WatchedPath {
 export interface Largest {
   searched: number;
   is_whole: boolean;
+  omits_protected: boolean;
   by_data: { path: string; size: number }[];
   by_children: { path: string; size: number }[];
 }

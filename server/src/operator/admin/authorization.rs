@@ -160,8 +160,8 @@ fn check_remote(
             Err(Refusal::new(
                 403,
                 format!(
-                    "Znodes and clients are shown only on localhost and to the superuser. To show \
-                 them to other machines, set {}=true in zoo.cfg.",
+                    "The console and its API show znodes and clients only on localhost and to the \
+                     superuser. To open them to other machines, set {}=true in zoo.cfg.",
                     grant.option()
                 ),
             ))

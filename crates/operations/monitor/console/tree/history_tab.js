@@ -1,5 +1,6 @@
 // The tab "History": a znode's changes from the transaction logs, with diffs.
 
+import { showLogin } from '../account.js';
 import * as api from '../api.js';
 import { identities } from '../client_table.js';
 import { byId, element, onClick, setList, setText, typedById } from '../dom.js';
@@ -7,7 +8,7 @@ import * as format from '../format.js';
 import { sessionLink } from '../routes.js';
 import { isProtobuf } from './edit_format.js';
 import { contentKey, readStat } from './live_znode.js';
-import { showError, showNotice, showStatus } from './notices.js';
+import { showNotice, showStatus } from './notices.js';
 
 /** @import { Change, Changes, Value } from '../responses' */
 /** @import { Route } from '../routes.js' */
@@ -37,6 +38,11 @@ const olderButton = typedById('older', HTMLButtonElement);
  * @type {string | null | undefined}
  */
 let searchedKey;
+/**
+ * Why the last search failed, and how to repeat it.
+ * @type {?{ text: string, run: () => unknown }}
+ */
+let failure = null;
 /** @type {?(() => void)} */
 let searchOlder = null;
 /**
@@ -49,6 +55,7 @@ onClick('older', () => searchOlder?.());
 
 export function open() {
   searchedKey = undefined;
+  failure = null;
   panel.hidden = true;
   showNotice('');
   showStatus('Searching…');
@@ -69,8 +76,12 @@ export async function refresh({ path }, navigation) {
   };
   // A search reads the transaction logs, which is too expensive to repeat for every change.
   if (searchedKey === undefined) run();
-  else if (key === searchedKey) showNotice('');
+  else if (key === searchedKey) showFailure();
   else showNotice('The znode has changed since this search.', { label: 'Search again', run });
+}
+
+function showFailure() {
+  showNotice(failure?.text ?? '', failure && { label: 'Search again', run: failure.run });
 }
 
 /**
@@ -81,6 +92,9 @@ export async function refresh({ path }, navigation) {
 async function search(path, navigation, until) {
   const key = searchedKey;
   olderButton.disabled = true;
+  failure = null;
+  showFailure();
+  if (!until) showStatus('Searching…');
   try {
     const page = await api.get('changes', { path, until });
     if (navigation.aborted || key !== searchedKey) return;
@@ -94,7 +108,13 @@ async function search(path, navigation, until) {
     searchOlder = () => search(path, navigation, page.older ?? undefined);
     showStatus('');
   } catch (error) {
-    if (!navigation.aborted) showError(error);
+    if (navigation.aborted || key !== searchedKey) return;
+
+    const text = `The last search failed: ${api.errorMessage(error)}`;
+    failure = { text, run: () => search(path, navigation, until) };
+    showStatus('');
+    showFailure();
+    if (api.isDenied(error)) showLogin();
   } finally {
     olderButton.disabled = false;
   }

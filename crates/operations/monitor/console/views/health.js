@@ -2,6 +2,7 @@
 
 import { byId, element, setChildren, setText } from '../dom.js';
 import * as format from '../format.js';
+import { consoleLinks } from './scope.js';
 
 /** @import { Finding, Health } from '../responses' */
 
@@ -33,11 +34,15 @@ export function showHealth(health) {
 }
 
 export function showUnreachable() {
-  const summary = lastResponseMs
-    ? `Last updated at ${format.time(lastResponseMs)}.`
-    : 'Check that it is running and reachable.';
+  const summary = lastResponseMs ? `Last updated at ${format.time(lastResponseMs)}.` : '';
   showVerdict('critical', 'Server not responding', summary);
-  setChildren('findings', []);
+
+  const remedy =
+    'What to do: run oxkeeper status, and check that the process is running, reachable and not ' +
+    'frozen.';
+  const links = consoleLinks();
+  const others = links.length ? [" Or open another member's console: ", ...links] : [];
+  setChildren('findings', [element('li', [remedy, ...others])]);
 }
 
 /** @param {string} reason */

@@ -15,7 +15,7 @@ const MEMBER_STATES = {
   up: 'up',
   joining: 'syncing',
   missing: 'missing',
-  unknown: 'unknown (see the leader)',
+  unknown: 'unknown',
 };
 
 /** @type {Chart[]} */
@@ -166,7 +166,14 @@ function isLooking(member, health) {
 function memberState(member, health) {
   let text = MEMBER_STATES[member.state] ?? member.state;
   if (isLooking(member, health)) text = 'looking for a leader';
-  if (member.state !== 'unknown') text += ' ' + format.since(member.since_ms, health.now_ms);
+
+  if (member.state === 'unknown') {
+    const isLeaderElsewhere = ['follower', 'observer'].includes(health.role);
+    if (isLeaderElsewhere && member.role !== 'leader') text += ' (see the leader)';
+  } else if (member.is_self || member.state !== 'up') {
+    // For another member that is up, the time is only that of this server's first contact.
+    text += ' ' + format.since(member.since_ms, health.now_ms);
+  }
   if (member.agrees === false) text += ', configuration differs';
   return text;
 }

@@ -19,24 +19,37 @@ let nextRefreshMs = 0;
  * @type {Member[]}
  */
 let lastMembers = [];
+/** @type {string | undefined} */
+let lastScope;
 
 /**
  * @param {string} [scope] What this member's view is limited to. Without it, nothing is shown.
  * @param {Member[]} [members]
  */
 export function showScope(scope, members = lastMembers) {
+  lastScope = scope;
   lastMembers = members;
-  const self = members.find(member => member.is_self);
-  const others = members.filter(member => !member.is_self);
-  if (!scope || !self || !others.length) {
+  render();
+  // Every view needs the addresses, for the banner during an outage.
+  if (members.length > 1 && Date.now() >= nextRefreshMs) refreshConsoles();
+}
+
+/** Returns links to the consoles of the other members, separated by commas. */
+export function consoleLinks() {
+  const others = lastMembers.filter(member => !member.is_self);
+  return others.flatMap(member => [', ', consoleLink(member)]).slice(1);
+}
+
+function render() {
+  const self = lastMembers.find(member => member.is_self);
+  const links = consoleLinks();
+  if (!lastScope || !self || !links.length) {
     setChildren('scope', []);
     return;
   }
 
-  const links = others.flatMap(member => [', ', consoleLink(member)]).slice(1);
-  const subject = element('strong', `server ${self.sid}`);
-  setChildren('scope', [element('span', [`${scope} `, subject, '. Other members: ', ...links])]);
-  if (Date.now() >= nextRefreshMs) refreshConsoles();
+  const subject = [`${lastScope} `, element('strong', `server ${self.sid}`)];
+  setChildren('scope', [element('span', [...subject, '. Other members: ', ...links])]);
 }
 
 async function refreshConsoles() {
@@ -45,19 +58,23 @@ async function refreshConsoles() {
   // A login may lift a denial, so the next poll tries again.
   if (!response) nextRefreshMs = 0;
   for (const address of response?.consoles ?? []) consoles.set(address.member, address);
+  render();
 }
 
 /** @param {Member} member */
 function consoleLink(member) {
   const name = `server ${member.sid}`;
-  // A member that has not answered probably uses the same port as this one.
   const known = consoles.get(member.sid);
   if (known?.port === null) return `${name} (no console)`;
+
+  // A member that has not answered probably uses the same port as this one, except on this host.
+  const self = lastMembers.find(other => other.is_self);
+  if (!known && self && consoleHost(self) === consoleHost(member)) return `${name} (port unknown)`;
 
   const isHttps = known?.requires_https ?? location.protocol === 'https:';
   const origin = `${isHttps ? 'https' : 'http'}://${consoleHost(member, known?.address)}`;
   const href = `${origin}:${known?.port ?? location.port}/${location.hash}`;
-  return Object.assign(element('a', name), { href });
+  return Object.assign(element('a', known ? name : `${name} (port guessed)`), { href });
 }
 
 /**

@@ -12,10 +12,15 @@ export const scope = 'Reads are counted only for the clients of';
 export async function refresh() {
   const largest = await api.get('largest');
   const scanned = format.count(largest.searched, 'znode');
-  const caption = largest.is_whole
-    ? `All ${scanned} readable by anyone were scanned within the last minute.`
+  let caption = largest.is_whole
+    ? `Scanned ${scanned} within the last minute.`
     : `Only ${scanned} were scanned, so larger ones may exist. ` +
       'For a full scan, run: oxkeeper snapshot --summary / FILE.';
+  if (largest.omits_protected) {
+    caption +=
+      ' Znodes that are not readable by everyone are omitted, with their subtrees. ' +
+      'Log in as the superuser to include them.';
+  }
 
   setText('searched', caption);
   setTable('by-data', largest.by_data, [
@@ -53,6 +58,7 @@ function busyPathsCaption(overview) {
   return (
     'Reads on this server and writes on all servers in the last 10 to 20 seconds. ' +
     'A path that ends in /* sums up the children, and any path below them that does not exist ' +
-    'or that you cannot read. Paths below 1 % of the busiest are omitted.'
+    'or that you cannot read. Log in as the superuser to see their names. ' +
+    'Paths below 1 % of the busiest are omitted.'
   );
 }

@@ -1,7 +1,9 @@
 //! `/api/largest`: the znodes with the most data and the most children. The result is cached and
-//! shared between callers, so the bounded search visits only world-readable znodes.
+//! shared between callers, so the bounded search visits only world-readable znodes. The superuser
+//! has a search of its own, which would reveal the number of protected znodes to others.
 
 use crate::operator::admin::{AttachedServer, authorization};
+use crate::operator::limits::bypasses_acls;
 use crate::operator::slices;
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console as api;
@@ -21,9 +23,12 @@ const CACHE_TTL: Duration = Duration::from_secs(60);
 /// A znode is looked up by its path, which costs as much as copying this many paths.
 const VISIT_COST: usize = 4;
 
-/// The last search for the largest znodes.
+/// The last searches for the largest znodes.
 #[derive(Default)]
-pub(crate) struct LargestNodes(Mutex<Option<SearchResult>>);
+pub(crate) struct LargestNodes {
+    world_readable: Mutex<Option<SearchResult>>,
+    all: Mutex<Option<SearchResult>>,
+}
 
 struct SearchResult {
     at: Instant,
@@ -38,9 +43,11 @@ struct SearchResult {
 /// Returns the cached result, refreshing it if it is stale. ACLs are checked again, because they
 /// may have changed since the search.
 pub(super) fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes {
-    let mut found = unpoisoned(attached.largest.0.lock());
+    let sees_all = bypasses_acls(&attached.services.schemes, ids);
+    let cache = if sees_all { &attached.largest.all } else { &attached.largest.world_readable };
+    let mut found = unpoisoned(cache.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > CACHE_TTL) {
-        *found = Some(search(attached));
+        *found = Some(search(attached, if sees_all { ids } else { &[] }));
     }
     let found = found.as_ref().expect("filled above");
 
@@ -53,6 +60,7 @@ pub(super) fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::Large
         searched: found.searched,
         most: MAX_SEARCHED,
         is_whole: found.is_complete,
+        omits_protected: !sees_all,
         by_data: visible(&found.by_data),
         by_children: visible(&found.by_children),
     }
@@ -68,9 +76,9 @@ struct Parent {
     names: Vec<Box<str>>,
 }
 
-/// Walks the world-readable znodes depth-first, releasing the lock between slices. Only one page
-/// of child names per level is held in memory.
-fn search(attached: &AttachedServer) -> SearchResult {
+/// Walks the znodes that `ids` may read depth-first, releasing the lock between slices. Only one
+/// page of child names per level is held in memory.
+fn search(attached: &AttachedServer, ids: &[Identity]) -> SearchResult {
     let mut found = SearchResult {
         at: Instant::now(),
         searched: 0,
@@ -114,7 +122,7 @@ fn search(attached: &AttachedServer) -> SearchResult {
             *budget = budget.saturating_sub(VISIT_COST * path_visit_cost(&path));
             let Some(node) = tree
                 .get(&path)
-                .filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[]))
+                .filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, ids))
             else {
                 continue;
             };
