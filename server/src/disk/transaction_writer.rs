@@ -187,7 +187,7 @@ impl TransactionWriter {
         let sync_ms = sync_us / 1000;
         let threshold_ms = services.config.storage.fsync_warning_threshold_ms;
         let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX) > threshold_ms;
-        services.health.fsync_finished(ended_us / 1000, is_slow.then_some(sync_ms));
+        services.health.fsync_finished(ended_us / 1000, sync_us, is_slow);
         if is_slow
             && let Some(warning) =
                 synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms)

@@ -10,11 +10,11 @@
 mod clock;
 mod connections;
 mod disk_writes;
-mod fsync_median;
 mod learner_lag;
 mod limits;
 mod ports;
 mod progress;
+mod recent_fsyncs;
 mod refused_backups;
 mod refused_clients;
 mod replaced_data;
@@ -23,7 +23,6 @@ use crate::system::locks::unpoisoned;
 use clock::ClockLog;
 use connections::RefusedConnections;
 use disk_writes::DiskWrites;
-use fsync_median::FsyncMedian;
 use learner_lag::LagTracker;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_monitor::health::{
@@ -36,6 +35,7 @@ use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PacketKind, Peer, Role, Sid};
 use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};
+use recent_fsyncs::RecentFsyncs;
 use refused_backups::RefusedBackups;
 use refused_clients::RefusedClients;
 use replaced_data::Replacements;
@@ -92,7 +92,7 @@ pub(crate) struct HealthObservations {
     fsync_started_ms: AtomicU64,
     /// The latest episode of fsyncs that exceeded `fsync.warningthresholdms`.
     slow_fsyncs: Mutex<FsyncFacts>,
-    fsync_median: Mutex<FsyncMedian>,
+    recent_fsyncs: Mutex<RecentFsyncs>,
     clock: Mutex<ClockLog>,
     learner_lags: Mutex<LagTracker>,
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
@@ -147,7 +147,7 @@ impl HealthObservations {
             directory_problem: Mutex::default(),
             fsync_started_ms: AtomicU64::new(0),
             slow_fsyncs: Mutex::default(),
-            fsync_median: Mutex::default(),
+            recent_fsyncs: Mutex::default(),
             clock: Mutex::default(),
             learner_lags: Mutex::default(),
             tls_mismatches: Mutex::default(),
@@ -185,9 +185,11 @@ impl HealthObservations {
         EnsembleFacts {
             me: peer.me(),
             role: peer.role(),
+            standing: peer.standing(),
             is_unlisted_observer: startup_config.is_observer && !has_served_as_member,
             has_auto_reconfig: startup_config.static_config.is_some(),
             has_oracle: startup_config.options.oracle_path.is_some(),
+            has_observer_masters: startup_config.options.observer_master_port.is_some(),
             leader: peer.upstream(),
             config: self.with_known_hosts(startup_config, peer.config()),
             pending_config: (last_seen.version > peer.config().version).then(|| last_seen.clone()),
@@ -241,16 +243,19 @@ impl HealthObservations {
 
     pub(crate) fn fsyncs(&self, config: &ServerConfig, now_ms: u64) -> FsyncFacts {
         let threshold_ms = config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs();
+        let slow_fsyncs = *unpoisoned(self.slow_fsyncs.lock());
+        let recent = unpoisoned(self.recent_fsyncs.lock());
+
         // An operator who has set `fsync.warningthresholdms` has defined what is slow, so the fixed
-        // limit on the median then does not apply.
-        let is_median_slow = !config.storage.is_fsync_threshold_set
-            && unpoisoned(self.fsync_median.lock()).is_slow(now_ms);
-        let running_since_ms = load_time(&self.fsync_started_ms);
+        // limit on the median then does not apply. A lower threshold reports such fsyncs anyway.
+        let is_median_slow =
+            !config.storage.is_fsync_threshold_set && recent.is_median_slow(now_ms);
         FsyncFacts {
             threshold_ms,
-            running_since_ms,
+            running_since_ms: load_time(&self.fsync_started_ms),
             is_median_slow,
-            ..*unpoisoned(self.slow_fsyncs.lock())
+            average_us: recent.average_us(now_ms),
+            ..slow_fsyncs
         }
     }
 
@@ -453,15 +458,21 @@ impl HealthObservations {
         self.fsync_started_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
-    pub(crate) fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
-        let started_ms = self.fsync_started_ms.swap(0, Ordering::Relaxed);
-        unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(started_ms));
+    /// Records the end of an fsync. `is_slow`: it exceeded `fsync.warningthresholdms`.
+    pub(crate) fn fsync_finished(&self, now_ms: u64, duration_us: u64, is_slow: bool) {
+        self.fsync_started_ms.store(0, Ordering::Relaxed);
 
         // Ignore an fsync that began before the last process pause ended. The pause, and not the
         // disk, may have made it slow.
-        let was_awake = |slow_ms: &u64| self.pause_tracker.since_ms(now_ms) + slow_ms <= now_ms;
-        let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
+        let duration_ms = duration_us / 1000;
+        if self.pause_tracker.since_ms(now_ms) + duration_ms > now_ms {
+            return;
+        }
+
+        unpoisoned(self.recent_fsyncs.lock()).record(now_ms, duration_us);
+        if !is_slow {
+            return;
+        }
 
         let mut slow_fsyncs = unpoisoned(self.slow_fsyncs.lock());
         if slow_fsyncs.slow_count == 0
@@ -471,7 +482,7 @@ impl HealthObservations {
         }
         slow_fsyncs.slow_count += 1;
         slow_fsyncs.last_ms = now_ms;
-        slow_fsyncs.longest_ms = slow_fsyncs.longest_ms.max(slow_ms);
+        slow_fsyncs.longest_ms = slow_fsyncs.longest_ms.max(duration_ms);
     }
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
@@ -567,17 +578,17 @@ mod tests {
     #[test]
     fn slow_fsyncs_within_a_minute_are_grouped() {
         let monitor = HealthObservations::new(0, true);
-        for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
+        for (at_ms, duration_ms) in [(1_500, 1_200), (2_000, 1), (50_000, 3_000)] {
             monitor.fsync_started(at_ms - 1);
             assert_eq!(load_time(&monitor.fsync_started_ms), Some(at_ms - 1));
-            monitor.fsync_finished(at_ms, slow_ms);
+            monitor.fsync_finished(at_ms, duration_ms * 1000, duration_ms > 1000);
         }
         let recorded = *unpoisoned(monitor.slow_fsyncs.lock());
         assert_eq!(
             (recorded.slow_count, recorded.first_ms, recorded.last_ms, recorded.longest_ms),
             (2, 1_500, 50_000, 3_000)
         );
-        monitor.fsync_finished(200_000, Some(1_100));
+        monitor.fsync_finished(200_000, 1_100_000, true);
         assert_eq!(unpoisoned(monitor.slow_fsyncs.lock()).slow_count, 1);
     }
 }

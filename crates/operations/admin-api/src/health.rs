@@ -19,6 +19,8 @@ pub struct Health {
     pub leader: Option<i64>,
     /// Whether the server can write to its data directories now, which it must in an election.
     pub is_writable: Option<bool>,
+    /// The average duration of the log's fsyncs in the last minute; `None` if there were none.
+    pub fsync_ms: Option<f64>,
     pub quorum_certificate: Option<QuorumCertificate>,
     /// `None` without a leader. Oxkeeper 0.8.0 and older do not report it.
     pub sessions: Option<Sessions>,
@@ -119,9 +121,14 @@ pub struct Finding {
 pub struct Member {
     pub sid: i64,
     pub is_self: bool,
-    /// `up`, `joining`, `missing` or `unknown`.
+    /// `up`, `joining`, `missing` or `unknown`. Another member is `up` only while it sends
+    /// heartbeats to this server.
     pub state: String,
+    /// Whether the election connection to it is open, as it also is to a frozen process.
+    pub is_connected: bool,
     pub role: String,
+    /// Whether its vote counts, as far as this server knows. Oxkeeper 0.9.0 does not report it.
+    pub has_vote: Option<bool>,
     pub since_ms: i64,
     /// The time of the last message from it, in ms since 1970.
     pub heard_ms: Option<i64>,

@@ -197,13 +197,13 @@ pub struct Headroom {
 /// The state of a member, as far as this server can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It serves, as far as this server knows.
+    /// It is this server and serves, or is synchronised with it and sends heartbeats.
     Up,
     /// It is connected, and not synchronised yet.
     Joining,
     /// It is not connected, or does not answer.
     Missing,
-    /// This server has no connection to it; only the leader knows.
+    /// This server has no evidence either way. It is no finding.
     Unknown,
 }
 
@@ -216,8 +216,12 @@ pub struct MemberHealth {
     pub is_self: bool,
     /// Whether it is up, joining or missing.
     pub presence: MemberState,
+    /// Whether the election connection to it is open.
+    pub is_connected: bool,
     /// The member's role. For a missing member, this is the role in the configuration.
     pub role: DisplayRole,
+    /// Whether its vote counts, as far as this server knows.
+    pub has_vote: bool,
     /// Since when it is present or missing, ms since 1970.
     pub since_ms: i64,
     /// When it last sent something, ms since 1970.
@@ -251,6 +255,8 @@ pub struct Health {
     pub leader: Option<Sid>,
     /// Whether the server can write to its data directories now.
     pub is_writable: bool,
+    /// The average duration of the log's fsyncs in the last minute, if there were any.
+    pub fsync_us: Option<u64>,
     /// Why the other members reject this one's quorum certificate, if they do. The server fills
     /// this in.
     pub quorum_certificate_error: Option<String>,
@@ -298,6 +304,7 @@ impl Health {
             sid: None,
             leader: None,
             is_writable: true,
+            fsync_us: None,
             quorum_certificate_error: None,
             sessions: None,
             unlisted: None,

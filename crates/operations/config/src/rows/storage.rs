@@ -36,7 +36,7 @@ options! {
     }
 
     /// An fsync that takes longer is logged as a warning, and fails the health check `slow-syncs`.
-    /// Unless this option is set, a median above 500 ms for a minute also fails that check.
+    /// Unless this option is set, a median above 200 ms for a minute also fails that check.
     "fsync.warningthresholdms" as FSYNC_WARNING_THRESHOLD: i64 => {
         scope: FileOrEitherProperty, kind: LONG, default: "1000", unit: "ms",
         status: Supported(Set(|c, v| c.storage.fsync_warning_threshold_ms = v.int())),

@@ -159,6 +159,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         sid: facts.ensemble.as_ref().map(|ensemble| ensemble.me),
         leader: facts.ensemble.as_ref().and_then(|ensemble| ensemble.leader),
         is_writable: disk_errors::is_writable(facts),
+        fsync_us: facts.fsyncs.average_us,
         quorum_certificate_error: None,
         sessions: None,
         unlisted: None,

@@ -7,7 +7,7 @@ use super::{
     ReplacedData, SessionAhead, TlsMismatch, UnservedPort,
 };
 use oxkeeper_config::security_settings::SecuritySetting;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Standing, Zxid};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_tls::HostnameMismatch;
 use oxkeeper_zab::{
@@ -164,6 +164,8 @@ pub struct EnsembleFacts {
     pub me: Sid,
     /// Its role.
     pub role: Role,
+    /// Whether it may have lost data.
+    pub standing: Standing,
     /// This server was started as an observer, and has not served since then under a configuration
     /// that lists it.
     pub is_unlisted_observer: bool,
@@ -171,6 +173,8 @@ pub struct EnsembleFacts {
     pub has_auto_reconfig: bool,
     /// Whether `oraclePath` is set.
     pub has_oracle: bool,
+    /// Whether `observerMasterPort` is set.
+    pub has_observer_masters: bool,
     /// The server that this member replicates from, or its own id if it is the leader.
     pub leader: Option<Sid>,
     /// The active configuration, with real hosts in place of wildcards where they are known.
@@ -265,11 +269,13 @@ pub struct FsyncFacts {
     pub longest_ms: u64,
     /// The median has been above [`Self::MAX_MEDIAN_MS`] for a minute.
     pub is_median_slow: bool,
+    /// The average of all fsyncs in the last minute, if there were any.
+    pub average_us: Option<u64>,
 }
 
 impl FsyncFacts {
     /// The limit on the median, unless `fsync.warningthresholdms` is set.
-    pub const MAX_MEDIAN_MS: u64 = 500;
+    pub const MAX_MEDIAN_MS: u64 = 200;
 }
 
 /// Clock jumps, and the skew against the leader's clock.

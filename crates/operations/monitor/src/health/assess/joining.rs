@@ -47,9 +47,12 @@ fn reasons_for_waiting(
     let duration_ms = age_ms(facts, facts.service.since_ms);
     let severity =
         if duration_ms > grace_period_ms(facts) { Severity::Critical } else { Severity::Note };
-    let presence = |sid: Sid| Some(members.iter().find(|member| member.sid == sid)?.presence);
-    let is_missing = |sid: Sid| presence(sid) == Some(MemberState::Missing);
-    let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(MemberState::Unknown);
+    let member = |sid: Sid| members.iter().find(|member| member.sid == sid);
+    let is_missing = |sid: Sid| member(sid).is_some_and(|it| it.presence == MemberState::Missing);
+    let may_be_gone = |sid: Sid| {
+        is_missing(sid)
+            || member(sid).is_some_and(|it| it.presence == MemberState::Unknown && !it.is_connected)
+    };
 
     let mut drafts = Vec::new();
     for (sid, mismatch) in &ensemble.tls_mismatches {

@@ -4,9 +4,15 @@
 //! There are two sources of evidence. The quorum connection links a leader with a learner. The
 //! election connections link the members with each other, and stay open between elections; their
 //! state is in `EnsembleFacts::contacts`. A member's `presence` is its [`MemberState`].
+//!
+//! Only the quorum connection has heartbeats, so only it can show that a member is up. A frozen
+//! process keeps its election connections open, and its kernel even accepts new ones.
 
-use super::{HealthHistory, age_ms, grace_period_ms, lag, server_lines, waited_ms, wall_ms};
+use super::{
+    HealthHistory, age_ms, grace_period_ms, lag, non_voter, server_lines, waited_ms, wall_ms,
+};
 use crate::health::{DisplayRole, EnsembleFacts, Facts, MemberHealth, MemberState};
+use oxkeeper_proto::Standing;
 use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberRole, Role, Sid};
 
 /// Time that a newly started server needs to connect to its peers.
@@ -56,7 +62,9 @@ fn describe(
         sid,
         is_self,
         presence,
+        is_connected: ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected),
         role,
+        has_vote: has_vote(ensemble, sid),
         since_ms: wall_ms(facts, since_ms),
         last_contact_ms: last_contact_ms.map(|mono_ms| wall_ms(facts, mono_ms)),
         lag_txns: learner.and_then(|learner| lag::txn_count(facts, ensemble, learner)),
@@ -72,6 +80,14 @@ fn describe(
         client: member.client.as_ref().map_or_else(String::new, ToString::to_string),
         secure_client: member.secure_client.as_ref().map_or_else(String::new, ToString::to_string),
     }
+}
+
+/// Returns whether a member's vote counts. Only the member itself knows whether it may have lost
+/// data.
+fn has_vote(ensemble: &EnsembleFacts, sid: Sid) -> bool {
+    let is_excluded = sid == ensemble.me
+        && (ensemble.standing != Standing::Whole || non_voter::follows_without_vote(ensemble));
+    ensemble.config.is_voter(sid) && ensemble.config.quorum().weight(sid) > 0 && !is_excluded
 }
 
 /// Returns when another member last sent something, on its quorum or its election connection.
@@ -98,7 +114,21 @@ pub(super) fn presence(
 ) -> (MemberState, Option<u64>) {
     match learner {
         Some(learner) => learner_presence(facts, learner),
+        None if ensemble.leader == Some(sid) && facts.service.is_serving => {
+            (leader_presence(facts, ensemble), None)
+        }
         None => presence_by_election_connection(facts, ensemble, sid),
+    }
+}
+
+/// A silent leader is not reported as missing, because this server may be the one that does not
+/// read. If the silence lasts, an election follows.
+fn leader_presence(facts: &Facts, ensemble: &EnsembleFacts) -> MemberState {
+    let heard_ms = ensemble.last_leader_contact_ms.unwrap_or(0).max(facts.service.since_ms);
+    if waited_ms(facts, heard_ms) > grace_period_ms(facts) {
+        MemberState::Unknown
+    } else {
+        MemberState::Up
     }
 }
 
@@ -136,7 +166,7 @@ fn is_uninformed(facts: &Facts, ensemble: &EnsembleFacts) -> bool {
     is_uninformed_observer || is_starting
 }
 
-/// Returns the state of a member that is not a learner of this server.
+/// Returns the state of a member that has no quorum connection to this server.
 fn presence_by_election_connection(
     facts: &Facts,
     ensemble: &EnsembleFacts,
@@ -148,17 +178,17 @@ fn presence_by_election_connection(
     let is_pending_voter = ensemble.pending_config.as_ref().is_some_and(|it| it.is_voter(sid));
     let is_voter = ensemble.config.is_voter(sid) || (is_electing && is_pending_voter);
     let is_uninformed = is_uninformed(facts, ensemble);
+    // With observer masters, an observer replicates from a follower.
+    let should_be_learner = is_leading && (is_voter || !ensemble.has_observer_masters);
 
     match ensemble.contacts.get(&sid) {
-        // The quorum connection is better evidence than the election connection.
-        _ if ensemble.leader == Some(sid) && facts.service.is_serving => (MemberState::Up, None),
         Some(contact) if !contact.is_connected && is_uninformed => (MemberState::Unknown, None),
         Some(contact) if !contact.is_connected => (MemberState::Missing, Some(contact.changed_ms)),
-        // This server leads, and the voter is running but is not its learner. The voter counts as
+        // This server leads, and the member is connected but is not its learner. It counts as
         // joining for a grace period, from the latest of: the start of this leader's service, the
-        // opening of the election connection, the voter's first request for a leader, and the end
-        // of a process pause. Observers are exempt, because they may replicate from a follower.
-        Some(contact) if is_leading && is_voter => {
+        // opening of the election connection, the member's first request for a leader, and the end
+        // of a process pause.
+        Some(contact) if should_be_learner => {
             let first_request_ms = ensemble.joining_servers.get(&sid).map_or(0, |it| it.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(first_request_ms);
             match waited_ms(facts, since_ms) > grace_period_ms {
@@ -175,14 +205,18 @@ fn presence_by_election_connection(
                 .is_none_or(|last_contact_ms| last_contact_ms < facts.service.since_ms);
             match is_silent && waited_ms(facts, facts.service.since_ms) > grace_period_ms {
                 true => (MemberState::Missing, contact.last_contact_ms),
-                false => (MemberState::Up, None),
+                false => (MemberState::Unknown, None),
             }
         }
-        Some(_) => (MemberState::Up, None),
-        None if ensemble.leader == Some(sid) => (MemberState::Up, None),
+        Some(_) => (MemberState::Unknown, None),
+        None if ensemble.leader == Some(sid) => (MemberState::Unknown, None),
         // This server may not have had the time to connect.
         None if age_ms(facts, facts.started_ms) <= FIRST_CONTACT_MS => (MemberState::Unknown, None),
         None if is_voter && !is_uninformed => (MemberState::Missing, None),
+        // No voter connects to an observer, which needs a moment to find a new leader.
+        None if should_be_learner && waited_ms(facts, facts.service.since_ms) > grace_period_ms => {
+            (MemberState::Missing, None)
+        }
         None => (MemberState::Unknown, None),
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn finding(facts: &Facts, history: &mut HealthHistory) -> Option<Draf
     Some(DraftFinding::new(Kind::NonVoter, Severity::Warning, message, REMEDY).since(since_ms))
 }
 
-fn follows_without_vote(ensemble: &EnsembleFacts) -> bool {
+pub(super) fn follows_without_vote(ensemble: &EnsembleFacts) -> bool {
     // As in ZooKeeper, an observer takes the role of a follower when it adopts a configuration that
     // does not list it. Such a server was never meant to vote, so it is not reported.
     if ensemble.role != Role::Following || ensemble.is_unlisted_observer {

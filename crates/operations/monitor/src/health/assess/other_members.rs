@@ -44,12 +44,11 @@ pub(super) fn findings(
 /// Distinguishes a member that is down from one that runs but does not join this leader.
 fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> DraftFinding {
     let sid = member.sid;
-    let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
     let is_requesting_leader = ensemble
         .joining_servers
         .get(&sid)
         .is_some_and(|joining| age_ms(facts, joining.last_ms) < MAX_NOTIFICATION_INTERVAL_MS);
-    if ensemble.role == Role::Leading && is_connected && is_requesting_leader {
+    if ensemble.role == Role::Leading && member.is_connected && is_requesting_leader {
         let message = format!("server {sid} is running but cannot join the ensemble");
         let remedy = "check that server's health for the cause and the fix";
         return DraftFinding::new(Kind::MemberOutside, Severity::Warning, message, remedy);
@@ -62,7 +61,7 @@ fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth
         address.map_or_else(|| format!("of server {sid}"), |address| port(address).to_string())
     };
     let is_learner = ensemble.learners.iter().any(|learner| learner.sid == sid);
-    let link = if ensemble.role == Role::Leading && (is_connected || is_learner) {
+    let link = if ensemble.role == Role::Leading && (member.is_connected || is_learner) {
         format!(
             "its connection to the quorum port {}",
             address_of(ensemble.me, MemberAddress::quorum)

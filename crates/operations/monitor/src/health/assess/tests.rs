@@ -6,7 +6,7 @@ use crate::health::{
     ClockFacts, DisplayRole, EnsembleFacts, Facts, FsyncFacts, Kind, LearnerLag, MemberState,
     OwnLag, PeerContact, ServiceFacts, Serving, Severity, certificates,
 };
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Standing, Zxid};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_zab::{
     Config, JoinStep, LearnerView, LinkId, Member, MemberRole, Obstacle, Role, Sid, Waiting,
@@ -95,9 +95,11 @@ pub(super) fn member(role: Role) -> Facts {
     let ensemble = EnsembleFacts {
         me: Sid(1),
         role,
+        standing: Standing::Whole,
         is_unlisted_observer: false,
         has_auto_reconfig: false,
         has_oracle: false,
+        has_observer_masters: false,
         leader: (role != Role::Looking).then_some(leader),
         config,
         pending_config: None,
@@ -171,10 +173,70 @@ fn serving_server_without_findings_is_healthy() {
             (health.summary().as_str(), health.worst_severity(), health.is_ready()),
             (summary, Severity::Note, true)
         );
-        assert!(health.members.iter().all(
-            |member| member.presence == MemberState::Up && member.has_same_voters == Some(true)
-        ));
+        assert!(health.members.iter().all(|member| member.has_same_voters == Some(true)));
     }
+}
+
+fn states(facts: &Facts) -> Vec<MemberState> {
+    assess(facts, &mut HealthHistory::default()).members.iter().map(|it| it.presence).collect()
+}
+
+#[test]
+fn only_heartbeats_show_that_another_member_is_up() {
+    use MemberState::{Joining, Unknown, Up};
+    let leader_heard = |role, seconds| {
+        changed(member(role), |_, it| it.last_leader_contact_ms = Some(seconds_ago(seconds)))
+    };
+    let electing =
+        changed(member(Role::Looking), |facts, _| facts.service.since_ms = seconds_ago(1));
+
+    assert_eq!(states(&member(Role::Leading)), [Up; 4]);
+    assert_eq!(states(&electing), [Joining, Unknown, Unknown, Unknown]);
+    for role in [Role::Following, Role::Observing] {
+        assert_eq!(states(&leader_heard(role, 3)), [Up, Unknown, Up, Unknown]);
+        assert_eq!(states(&leader_heard(role, 4)), [Up, Unknown, Unknown, Unknown]);
+        assert_eq!(found(&leader_heard(role, 4)), []);
+    }
+}
+
+#[test]
+fn leader_misses_an_observer_unless_observer_masters_are_configured() {
+    let frozen = changed(member(Role::Leading), |_, ensemble| drop(ensemble.learners.pop()));
+    let never_started = changed(frozen.clone(), |_, it| drop(it.contacts.remove(&Sid(4))));
+
+    for mut facts in [frozen, never_started] {
+        let just_elected = changed(facts.clone(), |it, _| it.service.since_ms = seconds_ago(3));
+        assert_ne!(states(&just_elected)[3], MemberState::Missing);
+
+        let mut history = HealthHistory::default();
+        assert_eq!(assess(&facts, &mut history).findings, []);
+        facts.now = Now { mono_ms: NOW.mono_ms + 3_000, wall_ms: NOW.wall_ms + 3_000 };
+        let finding = assess(&facts, &mut history).findings.remove(0);
+        assert_eq!((finding.kind, finding.member), (Kind::MemberMissing, Some(Sid(4))));
+
+        let with_masters = changed(facts, |_, ensemble| ensemble.has_observer_masters = true);
+        assert_eq!(states(&with_masters)[3], MemberState::Unknown);
+        assert_eq!(assess(&with_masters, &mut history).findings, []);
+    }
+}
+
+#[test]
+fn vote_counts_only_for_a_listed_voter_with_weight_and_all_its_data() {
+    let voters = |change: fn(&mut EnsembleFacts)| {
+        let facts = changed(member(Role::Following), |_, ensemble| change(ensemble));
+        let members = assess(&facts, &mut HealthHistory::default()).members;
+        members.iter().filter(|it| it.has_vote).map(|it| it.sid.0).collect::<Vec<_>>()
+    };
+    fn take_weight(ensemble: &mut EnsembleFacts) {
+        ensemble.config.groups = vec![(1, vec![Sid(1), Sid(2), Sid(3)])];
+        ensemble.config.weights = [(Sid(1), 1), (Sid(2), 0), (Sid(3), 1)].into();
+    }
+
+    assert_eq!(voters(|_| {}), [1, 2, 3]);
+    assert_eq!(voters(take_weight), [1, 3]);
+    assert_eq!(voters(|it| it.standing = Standing::New), [2, 3]);
+    assert_eq!(voters(|it| it.standing = Standing::Gap), [2, 3]);
+    assert_eq!(voters(|it| announce(it, 3, "server.2=b:1:2\nserver.3=c:1:2")), [2, 3]);
 }
 
 #[test]
