@@ -215,6 +215,20 @@ impl MonitoredServer {
         assert!(response.starts_with(status), "{kind}: {response}");
     }
 
+    fn health(&self) -> serde_json::Value {
+        let response = four_letter(self.address, b"hlth").expect("a response");
+        serde_json::from_str(&response).expect("JSON")
+    }
+
+    /// Returns the cell under a heading of `status`.
+    fn status_cell(&self, heading: &str) -> String {
+        let output = self.query(Status);
+        let (_exit_code, table) = output.split_once(' ').expect("an exit code");
+        let (headings, rows) = table.split_once('\n').expect("a table");
+        let cells = &rows[headings.find(heading).expect("the heading")..];
+        cells.split_whitespace().next().expect("a cell").to_owned()
+    }
+
     fn wait_until_healthy(&self) {
         self.expect("the advice was followed", &[(Hlth, "well all."), (Quorumz, "200 ")], || {});
     }
@@ -443,10 +457,34 @@ fn paused_member_is_reported_as_missing() {
         (Service, "leader, but server 1 is missing (since "),
     ];
     cluster.servers[2].expect_on_all_interfaces("a follower stands still", PAUSED, || {});
+    assert_eq!(cluster.servers[1].health()["members"][0]["state"], "unknown");
     cluster.ensemble.resume(0);
     cluster.servers.swap_remove(0);
     cluster.servers.truncate(1);
     cluster.wait_for_recovery();
+}
+
+#[test]
+fn leader_reports_an_observer_that_is_not_started_or_frozen() {
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[Subject::Oxkeeper]).with_admin();
+    let MonitoredEnsemble { ensemble, servers, .. } =
+        &mut MonitoredEnsemble::unstarted(Ensemble::new("health: observer", &plan));
+    for voter in ensemble.voters() {
+        ensemble.spawn(voter);
+    }
+    let leader = &servers[ensemble.wait_for_leader()];
+    const MISSING: Expectations = &[(Hlth, "warning all member-missing:4.")];
+    leader.expect("the observer is not started", MISSING, || {});
+
+    ensemble.start(3);
+    leader.wait_until_healthy();
+    assert_eq!(leader.health()["members"][3]["state"], "up");
+
+    ensemble.pause(3);
+    leader.expect("its link is closed", &[(Mntr, "zk_synced_observers\t0")], || {});
+    leader.expect("the observer is frozen", MISSING, || {});
+    ensemble.resume(3);
+    leader.wait_until_healthy();
 }
 
 /// What a member says that has lost all others.
@@ -671,6 +709,23 @@ fn slow_fsync_is_reported() {
         drop(Client::try_connect_with(server.address(), None, 10_000))
     });
     drop(slow);
+}
+
+#[test]
+fn slow_median_fsync_is_a_warning_and_an_event() {
+    let directory = TemporaryDirectory::new();
+    // With a short tick, an fsync could count as stalled writes.
+    let (server, monitored) =
+        start_standalone(&directory, Options::test_defaults().line("tickTime", "60000"));
+    let _slow = Strace::delay_syncs(server.process_id(), Duration::from_millis(250));
+
+    const MEDIAN: &str = "the median fsync of the transaction log took over 200 ms";
+    Wait::DEFAULT.within(Duration::from_secs(240)).until("the event", || {
+        drop(Client::try_connect_with(server.address(), None, 10_000));
+        monitored.query(Console).contains(MEDIAN)
+    });
+    assert!(monitored.status_cell("FSYNC_MS").parse::<f64>().is_ok_and(|fsync_ms| fsync_ms > 0.0));
+    monitored.expect("the disk is slow", &[(Hlth, "warning all slow-syncs.")], || {});
 }
 
 /// Makes a library that sets the clock of a process forward by an hour.

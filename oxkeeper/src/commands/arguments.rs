@@ -138,7 +138,8 @@ pub(super) fn status(command: Command) -> Command {
         .arg(timeout())
         .after_help(format!(
             "LAG is the number of transactions that a server has not acknowledged to the leader, \
-             LATENCY_MS is min/avg/max, and `-` means unknown. Below the table are the number of \
+             LATENCY_MS is min/avg/max, FSYNC_MS is the average fsync of the transaction log in \
+             the last minute, and `-` means unknown. Below the table are the number of \
              voters that may still fail, and the problems that Oxkeeper servers report, with their \
              duration and remedy. The exit code is 1 if any server is not serving reads and \
              writes, or on a split brain: one server lists another as a member, but that one has \

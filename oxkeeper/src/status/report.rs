@@ -12,7 +12,7 @@ use oxkeeper_cli::servers::srvr::Srvr;
 use serde_json::{Value, json};
 
 /// Scripts rely on the first two columns.
-const HEADINGS: [&str; 10] = [
+const HEADINGS: [&str; 11] = [
     "ADDRESS",
     "ROLE",
     "ID",
@@ -23,6 +23,7 @@ const HEADINGS: [&str; 10] = [
     "NODES",
     "LATENCY_MS",
     "VERSION",
+    "FSYNC_MS",
 ];
 
 #[derive(Default)]
@@ -158,14 +159,15 @@ impl Report {
     /// Returns a line for each voter whose quorum certificate is rejected, and one for those that
     /// may have such a certificate without saying so.
     fn certificate_lines(&self) -> Vec<String> {
-        let voters = Voters::new(&self.servers);
         let mut lines = Vec::new();
         let mut serving = Vec::new();
         for (name, server) in self.named_servers() {
-            let Standing { id, is_voter, .. } = voters.standing(server);
+            // A new voter has no vote yet, and its certificate may be the reason.
             let health = server.health();
-            if let (Some(id), Some(true), Some(health)) = (id, is_voter, &health)
-                && let Some(obstacle) = electorate::certificate_obstacle(id, health)
+            if let Some(health) = &health
+                && let Some(own) = health.members.iter().find(|member| member.is_self)
+                && own.role != "observer"
+                && let Some(obstacle) = electorate::certificate_obstacle(own.sid, health)
             {
                 lines.push(format!("critical: {obstacle}, so it cannot take part in an election"));
             }
@@ -202,6 +204,7 @@ fn row(name: &str, server: &Responses, standing: Standing) -> Vec<String> {
         cell(srvr.field("Node count")),
         cell(srvr.field("Latency min/avg/max").map(health::latencies)),
         cell(srvr.version()),
+        cell(server.health().and_then(|health| health.fsync_ms).map(|ms| format!("{ms:.1}"))),
     ];
     cells.extend(reason.map(|reason| format!("({reason})")));
     cells

@@ -118,7 +118,7 @@ fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {
     let client = if uses_plaintext() { &member.client } else { &member.secure_client };
     let client = Address::parse(client).ok();
     let needs_tls = !uses_plaintext() || client.is_none() && !member.secure_client.is_empty();
-    let is_up = member.state == "up";
+    let is_up = member.state == "up" || (member.state == "unknown" && member.is_connected);
     Some((member.sid, ServerLine { host, quorum_port, client, needs_tls, is_up }))
 }
 

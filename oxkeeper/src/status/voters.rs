@@ -20,6 +20,7 @@ const MAX_START_JITTER_MS: u64 = 100;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Standing {
     pub id: Option<i64>,
+    /// Whether its vote counts.
     pub is_voter: Option<bool>,
     /// The transactions that it has not acknowledged to the leader.
     pub lag: Option<u64>,
@@ -220,13 +221,14 @@ fn own_vote(health: &Health) -> Option<bool> {
     }
 
     let is_listed = health.members.iter().any(|member| member.is_self && has_vote(member));
-    let kinds = [Kind::NonVoter, Kind::HistoryGap].map(Kind::name);
+    let kinds =
+        [Kind::NonVoter, Kind::HistoryGap, Kind::VoteWaits, Kind::AwaitingDisk].map(Kind::name);
     let lacks_vote = health.findings.iter().any(|finding| kinds.contains(&finding.kind.as_str()));
     Some(is_listed && !lacks_vote && health.role != "observer")
 }
 
 fn has_vote(member: &Member) -> bool {
-    member.role != "observer"
+    member.has_vote.unwrap_or(member.role != "observer")
 }
 
 /// Returns the lag of a member in the health of its leader.

@@ -96,7 +96,9 @@ fn wiped_member_reports_that_its_vote_does_not_count() {
     );
     let only = [(Hlth, "critical none vote-uncounted:1 member-missing:3.")];
     cluster.servers[1].expect("server 1 is not missing", &only, || {});
+    assert_eq!([0, 1].map(|index| cluster.servers[index].status_cell("VOTE")), ["no", "yes"]);
     cluster.initialize(0);
+    assert_eq!(cluster.servers[0].status_cell("VOTE"), "yes");
     assert_present(&cluster.ensemble, &paths);
 }
 

@@ -88,14 +88,15 @@ fn standing(servers: Vec<Responses>) -> String {
 #[test]
 fn table_has_headings_aligned_rows_and_whole_reasons() {
     let not_serving = Responses { srvr: Ok("No leader here\n".to_owned()), ..zookeeper(9, "") };
-    let servers = vec![healthy(3), healthy(1), zookeeper(2, "follower"), down(4), not_serving];
+    let slow = oxkeeper(3, |health| health.fsync_ms = Some(407.26));
+    let servers = vec![slow, healthy(1), zookeeper(2, "follower"), down(4), not_serving];
     let expected = "\
-ADDRESS         ROLE         ID  VOTE  LAG  ZXID         CONNECTIONS  NODES  LATENCY_MS  VERSION
-192.0.2.3:2181  follower     3   yes   12   0x10000002a  4            7      0/0.2/9     3.9.6
-192.0.2.1:2181  leader       1   yes   0    0x10000002a  4            7      0/0.2/9     3.9.6
-192.0.2.2:2181  follower     -   -     -    0x10000002a  4            7      0/0.2/9     3.9.6
-192.0.2.4:2181  down         4   yes   0    -            -            -      -           -        (timed out)
-192.0.2.9:2181  not serving  -   -     -    -            -            -      -           -        (No leader here)
+ADDRESS         ROLE         ID  VOTE  LAG  ZXID         CONNECTIONS  NODES  LATENCY_MS  VERSION  FSYNC_MS
+192.0.2.3:2181  follower     3   yes   12   0x10000002a  4            7      0/0.2/9     3.9.6    407.3
+192.0.2.1:2181  leader       1   yes   0    0x10000002a  4            7      0/0.2/9     3.9.6    -
+192.0.2.2:2181  follower     -   -     -    0x10000002a  4            7      0/0.2/9     3.9.6    -
+192.0.2.4:2181  down         4   yes   0    -            -            -      -           -        -         (timed out)
+192.0.2.9:2181  not serving  -   -     -    -            -            -      -           -        -         (No leader here)
 fault tolerance: unknown how many more voters may fail (a failed server may be one of the voters)";
     assert_eq!(report(servers).summary().join("\n"), expected);
 }
@@ -146,6 +147,33 @@ fn observers_and_unlisted_servers_have_no_vote() {
     ] {
         assert_eq!(standing(servers), expected, "{name}");
     }
+}
+
+#[test]
+fn vote_that_does_not_count_is_not_shown_as_yes() {
+    let uncounted = |id| oxkeeper(id, |health| health.members[4].has_vote = Some(false));
+    assert_eq!(standing(vec![uncounted(5)]), "5 no -");
+    assert_eq!(standing(vec![healthy(1), uncounted(5)]), "5 no 0");
+    assert_eq!(standing(vec![uncounted(1), down(5)]), "5 no 0");
+
+    // Oxkeeper 0.9.0 reports only the finding.
+    for kind in ["vote-waits", "history-gap", "awaiting-disk", "non-voter"] {
+        let finding = api::Finding { kind: kind.to_owned(), ..api::Finding::default() };
+        assert_eq!(standing(vec![oxkeeper(5, |it| it.findings = vec![finding])]), "5 no -");
+    }
+}
+
+#[test]
+fn member_behind_an_open_election_connection_is_in_contact() {
+    let is_in_contact = |state: &str, is_connected| {
+        let follower = oxkeeper(2, |health| {
+            health.members[2].state = state.to_owned();
+            health.members[2].is_connected = is_connected;
+        });
+        crate::status::view::members_in_health(&follower.health().unwrap()).1[&3].is_up
+    };
+    assert!(is_in_contact("up", false) && is_in_contact("unknown", true));
+    assert!(!is_in_contact("unknown", false) && !is_in_contact("missing", true));
 }
 
 #[test]
