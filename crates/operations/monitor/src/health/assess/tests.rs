@@ -201,7 +201,7 @@ fn only_heartbeats_show_that_another_member_is_up() {
 
 #[test]
 fn leader_misses_an_observer_unless_observer_masters_are_configured() {
-    let frozen = changed(member(Role::Leading), |_, ensemble| drop(ensemble.learners.pop()));
+    let frozen = changed(member(Role::Leading), |_, ensemble| ensemble.learners.truncate(2));
     let never_started = changed(frozen.clone(), |_, it| drop(it.contacts.remove(&Sid(4))));
 
     for mut facts in [frozen, never_started] {
