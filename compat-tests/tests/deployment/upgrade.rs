@@ -88,6 +88,42 @@ fn the_previous_release_loses_nothing_after_a_power_cut_during_an_election() {
     interrupted_election::assert_nothing_is_lost(Subject::Oxkeeper, Some(&previous_binary()));
 }
 
+/// Servers 1 and 3 have a write that server 2 lacks. Server 1 is discarded, and server 3 is down.
+#[test]
+#[ignore = "needs the repository's history, and minutes to build the previous release"]
+fn a_discarded_member_elects_no_stale_leader_on_the_previous_release() {
+    let mut ensemble = Ensemble::new("upgrade-discard", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    ensemble.start_all();
+    ensemble.terminate(1);
+    ensemble.wait_for_leader_among(&[0, 2]);
+    let client = ZooKeeper::connect(&ensemble.address(0).to_string(), SESSION_TIMEOUT_MS).unwrap();
+    assert!(client.wait_connected(TIMEOUT).is_connected());
+    client.create("/kept", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    ensemble.kill(0);
+    ensemble.kill(2);
+
+    let server = &mut ensemble.members[0].server;
+    run_ok(
+        Command::new(oxkeeper_binary()).args(["discard", "--config"]).arg(server.configuration()),
+    );
+    server.binary = Some(previous_binary());
+    for _ in 0..3 {
+        ensemble.spawn(0);
+        ensemble.spawn(1);
+        ensemble.wait_until("server 1 has no vote", || {
+            let health = four_letter(ensemble.address(1), b"hlth").unwrap_or_default();
+            health.contains("vote-uncounted")
+        });
+        ensemble.kill(0);
+        ensemble.kill(1);
+    }
+
+    ensemble.start_all();
+    let client = ZooKeeper::connect(&ensemble.address(0).to_string(), SESSION_TIMEOUT_MS).unwrap();
+    assert!(client.wait_connected(TIMEOUT).is_connected());
+    client.get("/kept", false).unwrap();
+}
+
 /// Upgrades by reloads and goes back as the manual says, with an observer behind an observer master.
 /// Some clients begin under the previous release, and others with secret passwords.
 #[test]

@@ -66,6 +66,18 @@ fn helm_rejects_invalid_values_and_names_them() {
 
 #[test]
 #[ignore = "needs helm"]
+fn helm_restore_bumps_the_epoch_only_if_the_value_is_set() {
+    for (value, expected) in [("null", None), ("0", Some("0")), ("50", Some("50"))] {
+        let values = "members=1,restore.snapshot=latest,restore.existingClaim=c";
+        let bump = format!("restore.bumpEpoch={value}");
+        let text = helm_template(&chart_directory(), &["--set", values, "--set", &bump]).unwrap();
+        let found = text.lines().find_map(|line| line.trim().strip_prefix("- --bump-epoch="));
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+#[ignore = "needs helm"]
 fn helm_values_reach_the_manifests() {
     let values = r#"
 image: {tag: 20260101}

@@ -4,6 +4,7 @@ mod adopt;
 mod common;
 mod corruption;
 mod directory;
+mod discard;
 mod election;
 mod failed_renames;
 mod failing_disk;
