@@ -14,7 +14,7 @@
 //! | `secureClientPort` differs from the line | exits at startup; after a reconfiguration, the line applies | the option applies, with a warning |
 //! | `secureClientPort` equals a line's port that has an address | listens on that address | listens on `secureClientPortAddress`, or else on all addresses with a warning |
 //! | `secureClientPort` after a reconfiguration | removed from `zoo.cfg` | stays |
-//! | the first such line in a `reconfig` | accepted | needs `oxkeeper.compatibleWith=3.10` |
+//! | the first such line in a `reconfig` | accepted | needs a finished migration, or `oxkeeper.compatibleWith=3.10` |
 //! | a reconfiguration adds the port | serves after the next election | serves at once |
 //! | the new port is taken | closes the old port, and does not retry | keeps the old port, warns and retries |
 //! | a line loses both client ports | closes both, judging by its source | keeps the plaintext port, as 3.9 does |

@@ -202,7 +202,7 @@ impl HealthObservations {
             duplicate_ids: unpoisoned(self.duplicate_ids.lock()).clone(),
             joining_servers: peer.joining_servers().clone(),
             sync_failures: peer.sync_failures().clone(),
-            first_incompatible_txn: peer.first_incompatible_txn(),
+            last_incompatible_txn: peer.last_incompatible_txn(),
             waiting: peer.waiting(now_ms),
             digest_dispute: peer.digest_dispute(),
             is_stalled: peer.is_stalled(),

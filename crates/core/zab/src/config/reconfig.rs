@@ -7,7 +7,6 @@ use crate::config::quorum::Sid;
 use crate::config::{Config, ConfigError, HostPort, Member};
 use core::net::IpAddr;
 use log::warn;
-use oxkeeper_proto::ZooKeeperVersion;
 
 /// A requested change: either a whole new configuration (`members`), or servers that join and
 /// leave.
@@ -47,7 +46,6 @@ pub enum Refusal {
 pub(crate) struct Rules {
     pub standalone_enabled: bool,
     pub multi_address_enabled: bool,
-    pub compatible_with: Option<ZooKeeperVersion>,
 }
 
 /// Applies a change to a configuration, and keeps its version.
@@ -64,17 +62,6 @@ pub(crate) fn apply_change(
         Some(members) => replace_members(members, rules)?,
         None => apply_incremental_change(from, change, rules)?,
     };
-
-    // A ZooKeeper 3.9 member could neither follow nor restart with a TLS client port in a
-    // `server.N` line. If the active configuration already has such a line, no member can be that
-    // old, so further lines are allowed.
-    let is_3_10 = rules.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
-    if config.has_secure_client_port() && !from.has_secure_client_port() && !is_3_10 {
-        return refuse(
-            "ZooKeeper 3.9 and older cannot read a TLS port in a server.N line. Use \
-             secureClientPort, or set oxkeeper.compatibleWith=3.10 on all members",
-        );
-    }
 
     let min_voters = if rules.standalone_enabled { 2 } else { 1 };
     if config.voters().count() < min_voters {
@@ -199,8 +186,7 @@ mod tests {
     const FROM: &str = "server.1=10.0.0.1:1:2:participant;10.0.0.1:3\nserver.2=10.0.0.2:1:2:\
                         participant\nversion=5";
 
-    const RULES: Rules =
-        Rules { standalone_enabled: false, multi_address_enabled: false, compatible_with: None };
+    const RULES: Rules = Rules { standalone_enabled: false, multi_address_enabled: false };
 
     fn change<'a>(joining: &'a str, leaving: &'a str) -> Change<'a> {
         Change {
@@ -251,27 +237,16 @@ mod tests {
     }
 
     #[test]
-    fn tls_port_needs_an_active_one_or_compatibility_with_3_10() {
-        use ZooKeeperVersion::{V3_9, V3_10};
-        let with_tls = "server.1=10.0.0.1:1:2;3\nserver.2=10.0.0.2:1:2;;10.0.0.2:4";
-        let replacing = |members| Change { members: Some(members), ..change("", "") };
-        for (from, compatible_with, change, is_accepted) in [
-            (FROM, None, change("server.3=h:1:2;3;4", ""), false),
-            (FROM, None, replacing(with_tls), false),
-            (FROM, Some(V3_9), change("server.3=h:1:2;;4", ""), false),
-            (FROM, Some(V3_10), change("server.3=h:1:2;;4", ""), true),
-            (FROM, Some(V3_10), replacing(with_tls), true),
-            (FROM, Some(V3_10), change("server.3=h:1:2;;", ""), false),
-            (with_tls, None, change("server.3=h:1:2;3;4", "2"), true),
-            (with_tls, Some(V3_9), replacing(with_tls), true),
-            // A TLS port conflicts like any other.
-            (with_tls, None, change("server.3=h:1:2;10.0.0.2:4", ""), false),
-            (with_tls, None, change("server.3=h:1:2;;10.0.0.1:2", ""), false),
+    fn tls_port_conflicts_like_any_other() {
+        let from = Config::parse("server.1=10.0.0.1:1:2;3\nserver.2=10.0.0.2:1:2;;10.0.0.2:4");
+        for (joining, is_accepted) in [
+            ("server.3=h:1:2;3;4", true),
+            ("server.3=h:1:2;;", false),
+            ("server.3=h:1:2;10.0.0.2:4", false),
+            ("server.3=h:1:2;;10.0.0.1:2", false),
         ] {
-            let rules = Rules { compatible_with, ..RULES };
-            let refusal = apply_change(&Config::parse(from).unwrap(), &change, rules).err();
-            let expected = (!is_accepted).then_some(Refusal::BadArguments);
-            assert_eq!(refusal, expected, "{from} {compatible_with:?} {change:?}");
+            let refusal = apply_change(from.as_ref().unwrap(), &change(joining, ""), RULES).err();
+            assert_eq!(refusal, (!is_accepted).then_some(Refusal::BadArguments), "{joining}");
         }
     }
 

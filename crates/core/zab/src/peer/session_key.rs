@@ -63,6 +63,12 @@ impl Peer {
         self.shared.session_key.as_ref().is_some_and(SessionKeyState::has_begun_drain)
     }
 
+    /// Returns whether the leader has announced that all members have `oxkeeper.compatibleWith`.
+    pub fn is_rollback_prepared(&self) -> bool {
+        let state = self.shared.session_key.as_ref();
+        state.is_some_and(|state| state.announcement.is_rollback_prepared)
+    }
+
     /// Describes the protection of sessions, if this server serves.
     pub fn session_protection(&self, now_ms: u64) -> Option<SessionProtection> {
         let state = self.shared.session_key.as_ref().filter(|_| self.is_serving())?;

@@ -10,7 +10,7 @@ use crate::lease::state::Leases;
 use crate::role::observer_master::ObserverMaster;
 use crate::role::old_learners::SyncFailures;
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::{Standing, Zxid};
+use oxkeeper_proto::{Standing, ZooKeeperVersion, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -88,10 +88,10 @@ impl Peer {
         self.shared.failing_learners.all()
     }
 
-    /// The first transaction since the start that a leader has sent although the version in
+    /// The last transaction since the start that a leader has sent although the version in
     /// [`crate::PeerOptions::compatible_with`] cannot read it.
-    pub fn first_incompatible_txn(&self) -> Option<Zxid> {
-        self.shared.diagnostics.first_incompatible_txn
+    pub fn last_incompatible_txn(&self) -> Option<Zxid> {
+        self.shared.diagnostics.last_incompatible_txn
     }
 
     /// Returns the first connection in this term of the learner on `link`. The leader uses it as
@@ -208,12 +208,27 @@ impl Peer {
         let rules = Rules {
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,
-            compatible_with: options.compatible_with,
         };
         let config = Config {
             version: zxid.0.cast_unsigned(),
             ..reconfig::apply_change(last_seen, change, rules)?
         };
+
+        // A ZooKeeper 3.9 member could neither follow nor restart with a TLS client port in a
+        // `server.N` line. If the active configuration already has such a line, no member can be
+        // that old, so further lines are allowed.
+        if config.has_secure_client_port()
+            && !last_seen.has_secure_client_port()
+            && options.compatible_with < Some(ZooKeeperVersion::V3_10)
+            && let State::Leading(leading) = &self.state
+            && let Some((sid, reason)) = leading.find_possibly_old_server(&self.shared, &config)
+        {
+            return reconfig::refuse(&format!(
+                "ZooKeeper 3.9 and older cannot read a TLS port in a server.N line, and server \
+                 {sid} {reason}. Finish the migration and start all members, or use \
+                 secureClientPort"
+            ));
+        }
 
         // Every member would ignore a configuration with a lower version as outdated, although the
         // client would have been told that the change had succeeded.

@@ -94,8 +94,8 @@ pub(crate) struct Diagnostics {
     pub is_stalled: bool,
     /// See [`crate::Peer::joining_servers`]. The members of the configuration bound it.
     pub joining_servers: BTreeMap<Sid, JoiningServer>,
-    /// See [`crate::Peer::first_incompatible_txn`].
-    pub first_incompatible_txn: Option<Zxid>,
+    /// See [`crate::Peer::last_incompatible_txn`].
+    pub last_incompatible_txn: Option<Zxid>,
 }
 
 impl Shared {

@@ -59,11 +59,12 @@ impl Loader {
 }
 
 /// Whether this server has a TLS port in its own line, or could get one by a reconfiguration.
-/// `reconfig` accepts such a port if `oxkeeper.compatibleWith` is 3.10 or later, or if some
+/// `reconfig` accepts such a port if `oxkeeper.compatibleWith` is unset or at least 3.10, or if some
 /// member's line already has one.
 pub(super) fn expects_secure_line(config: &ServerConfig) -> bool {
-    let is_3_10 = config.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
-    let is_accepted = config.reconfig_enabled && (is_3_10 || has_secure_line(config));
+    let is_allowed =
+        config.compatible_with.is_none_or(|version| version >= ZooKeeperVersion::V3_10);
+    let is_accepted = config.reconfig_enabled && (is_allowed || has_secure_line(config));
     config.security.secure_line_address.is_some() || (config.ensemble.is_some() && is_accepted)
 }
 

@@ -143,7 +143,8 @@ fn settings_that_prevent_tls_disable_the_port_without_an_error() {
 fn key_store_has_an_effect_if_reconfig_accepts_a_tls_port() {
     for (options, has_effect) in [
         ("", false),
-        ("reconfigEnabled=true", false),
+        ("reconfigEnabled=true", true),
+        ("reconfigEnabled=true oxkeeper.compatibleWith=3.9", false),
         ("server.3=c:1:2;;2281", false),
         ("reconfigEnabled=true server.3=c:1:2;;2281", true),
         ("reconfigEnabled=true oxkeeper.compatibleWith=3.10", true),

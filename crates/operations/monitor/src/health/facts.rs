@@ -198,7 +198,7 @@ pub struct EnsembleFacts {
     /// The learners that run ZooKeeper and whose last sync has failed.
     pub sync_failures: BTreeMap<Sid, SyncFailures>,
     /// A received transaction that the version in `oxkeeper.compatibleWith` cannot read.
-    pub first_incompatible_txn: Option<Zxid>,
+    pub last_incompatible_txn: Option<Zxid>,
     /// A difference between this member's tree and another's that no quorum has settled.
     pub digest_dispute: Option<DigestDispute>,
     /// Why this member does not serve.

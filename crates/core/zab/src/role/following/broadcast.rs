@@ -123,7 +123,7 @@ impl Following {
             shared.record_proposed_config(config);
         }
         if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
-            shared.diagnostics.first_incompatible_txn.get_or_insert(zxid);
+            shared.diagnostics.last_incompatible_txn = Some(zxid);
         }
 
         shared.append(zxid, payload);

@@ -2,6 +2,7 @@
 //! key record. `docs/internals/sessions.md` has the rules and their reasons.
 
 use super::Leading;
+use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::interface::output::{ClientEvent, Output};
 use crate::role::session_key::SessionKeyState;
@@ -184,6 +185,30 @@ impl Leading {
         }
         shared.session_key = Some(state);
         self.learners.announce_session_key(shared);
+    }
+
+    /// Returns a server that runs ZooKeeper, may do so, or is prepared to, with the reason. A
+    /// connected old server counts even if `config` does not list it, because it would receive it.
+    pub(crate) fn find_possibly_old_server(
+        &self,
+        shared: &Shared,
+        config: &Config,
+    ) -> Option<(Sid, &'static str)> {
+        const HAS_OPTION: &str = "has oxkeeper.compatibleWith";
+        if shared.options.compatible_with.is_some() {
+            return Some((shared.me(), HAS_OPTION));
+        }
+
+        let reports: Vec<KeyReport> = self.learners.key_reports().collect();
+        if let Some(old) = reports.iter().find(|report| report.is_old) {
+            return Some((old.sid, "runs ZooKeeper, or Oxkeeper before 0.9.0"));
+        }
+
+        let mut others = config.members.keys().copied().filter(|sid| *sid != shared.me());
+        others.find_map(|sid| match reports.iter().find(|report| report.sid == sid) {
+            Some(report) => report.has_compatible_with.then_some((sid, HAS_OPTION)),
+            None => Some((sid, "is not connected")),
+        })
     }
 
     /// Returns the latest of the members' records, in its next phase if a quorum has stored it.

@@ -115,7 +115,7 @@ pub(super) fn member(role: Role) -> Facts {
         duplicate_ids: Vec::new(),
         joining_servers: BTreeMap::new(),
         sync_failures: BTreeMap::new(),
-        first_incompatible_txn: None,
+        last_incompatible_txn: None,
         digest_dispute: None,
         waiting: (role == Role::Looking)
             .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),

@@ -45,14 +45,14 @@ pub(super) fn newer_data(facts: &Facts) -> Vec<DraftFinding> {
     }
 
     if let Some(ensemble) = &facts.ensemble
-        && let Some(zxid) = ensemble.first_incompatible_txn
+        && let Some(zxid) = ensemble.last_incompatible_txn
     {
         let message = format!(
             "the leader has sent transaction {zxid}, which the version in oxkeeper.compatibleWith \
              cannot read"
         );
-        let remedy =
-            "set the option on all Oxkeeper servers, then restart this one before a rollback";
+        let remedy = "set the same value on all Oxkeeper servers. If this remains after a minute, \
+                      restart this one before a rollback";
         let draft = DraftFinding::new(Kind::NewerData, Severity::Warning, message, remedy);
         drafts.push(draft.with_subject("log"));
     }
