@@ -14,6 +14,7 @@ mod rejoin;
 mod repair;
 pub(crate) mod restore;
 mod restored_sessions;
+mod rollback_snapshot;
 pub(crate) mod session_key;
 pub(crate) mod session_log;
 pub(crate) mod snapshots;

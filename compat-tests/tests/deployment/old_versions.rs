@@ -26,7 +26,7 @@ use oxkeeper_compat_tests::servers::subject::OldRelease::{
 };
 use oxkeeper_compat_tests::servers::subject::Subject::{Old, Oxkeeper};
 use oxkeeper_compat_tests::servers::subject::{
-    OldRelease, Options, Server, Subject, TemporaryDirectory,
+    OldRelease, Options, Server, Subject, TemporaryDirectory, four_letter,
 };
 use requests::{
     close_large_session, create_container, write_containers, write_create2, write_with_3_4_requests,
@@ -366,13 +366,10 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
     close_large_session(server.address(), "/large");
     set_compatible_with(&mut server, old);
     reload(&server);
-    let snapshots = || server.log().matches("Snapshot taken").count();
-    let before = snapshots();
-    write_with_3_4_requests(server.address(), "/classic");
-    server.wait_until("a snapshot after a write", || {
-        Client::connect(server.address()).close();
-        snapshots() > before
+    server.wait_until("the snapshot for a rollback", || {
+        four_letter(server.address(), b"hlth").is_ok_and(|it| it.contains(r#""has_snapshot":true"#))
     });
+    write_with_3_4_requests(server.address(), "/classic");
     write_create2(server.address(), "/after");
     let oxkeeper_tree = read_tree(server.address());
     server.terminate();

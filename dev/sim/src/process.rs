@@ -280,7 +280,7 @@ impl Writer for Process {
         self.snapshots.status()
     }
 
-    fn begin_snapshot(&mut self, _: bool) -> bool {
+    fn begin_snapshot(&mut self) -> bool {
         self.snapshots.begin(&mut self.tree, &self.store)
     }
 

@@ -272,7 +272,6 @@ pub(crate) fn writer_state(
         size_limit_bytes: random.one_in(4).then(|| 500 + random.below(4000)),
         min_postponed_bytes: random.one_in(4).then_some(0),
         compression: Compression::None,
-        needs_rollback_snapshot: random.one_in(8),
         seed: random.bits(),
     };
     let replayed = ReplayStats {

@@ -42,8 +42,11 @@ mod tests {
     use oxkeeper_admin_api::health::Rollback;
 
     fn report(reason: &str, unprotected: u64, rollback: Option<&str>) -> Sessions {
-        let rollback =
-            rollback.map(|it| Rollback { keeps_sessions: it.is_empty(), reason: it.to_owned() });
+        let rollback = rollback.map(|it| Rollback {
+            keeps_sessions: it.is_empty(),
+            reason: it.to_owned(),
+            ..Rollback::default()
+        });
         let is_protected = reason.is_empty();
         Sessions { is_protected, prevented_by: None, reason: reason.into(), unprotected, rollback }
     }

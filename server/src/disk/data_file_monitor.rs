@@ -1,11 +1,12 @@
 //! A background thread that checks the data files and directories, retries a failed snapshot, and
 //! persists the last committed zxid and the durable end of the log, and exchanges stamps with
 //! backups. It runs every 10 s, and whenever the server starts serving. Between these rounds it
-//! starts a new leader's snapshot.
+//! starts the snapshots for a new leader and for a rollback.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
 use crate::disk::last_committed;
 use crate::disk::leader_snapshot::LeaderSnapshot;
+use crate::disk::rollback_snapshot::RollbackSnapshot;
 use crate::disk::session_key;
 use crate::disk::stamps::{self, LastServed};
 use crate::disk::write_probe;
@@ -17,7 +18,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 const INTERVAL_MS: u64 = 10_000;
-/// The pause before the next attempt to start a leader's snapshot that is overdue.
+/// The pause before the next attempt to start a snapshot that is overdue.
 const RETRY_MS: u64 = 200;
 /// The durable end of the log is recorded again once the log has grown by this much. After a crash,
 /// startup rewrites the log from the recorded end on, and rewriting this much takes only about as
@@ -37,12 +38,14 @@ pub(crate) fn run(
     // Whether the previous round postponed recording the last committed zxid.
     let mut is_deferred = false;
     let mut leader_snapshot = LeaderSnapshot::default();
+    let mut rollback_snapshot = RollbackSnapshot::new(dispatcher);
     let mut last_served = LastServed::load(&dispatcher.services);
     last_served.record(&dispatcher.services);
     stamps::read_backups(&dispatcher.services);
 
     loop {
-        let is_periodic = match wait(dispatcher, files, requests, &mut leader_snapshot) {
+        let woken = wait(dispatcher, files, requests, &mut leader_snapshot, &mut rollback_snapshot);
+        let is_periodic = match woken {
             Ok(()) => false,
             Err(RecvTimeoutError::Timeout) => true,
             Err(RecvTimeoutError::Disconnected) => return,
@@ -81,22 +84,28 @@ pub(crate) fn run(
     }
 }
 
-/// Waits for a request or the next periodic round, and starts a leader's snapshot meanwhile.
+/// Waits for a request or the next periodic round, and starts the due snapshots meanwhile.
 fn wait(
     dispatcher: &Dispatcher,
     files: &SharedIntegrityChecker,
     requests: &Receiver<()>,
     leader_snapshot: &mut LeaderSnapshot,
+    rollback_snapshot: &mut Option<RollbackSnapshot>,
 ) -> Result<(), RecvTimeoutError> {
     let round_ms = clock::now_ms() + INTERVAL_MS;
     loop {
         let now_ms = clock::now_ms();
+        let mut is_rollback_due = false;
         // A reload holds the lock, and takes a snapshot itself if it needs one.
         if let Ok(files) = files.try_lock() {
             leader_snapshot.poll(dispatcher, files.snapshots(), now_ms);
+            if let Some(rollback_snapshot) = rollback_snapshot {
+                is_rollback_due = rollback_snapshot.poll(dispatcher, files.snapshots());
+            }
         }
 
-        let due_ms = leader_snapshot.due_ms(dispatcher);
+        let due_ms =
+            if is_rollback_due { Some(now_ms) } else { leader_snapshot.due_ms(dispatcher) };
         let wake_ms = due_ms.map_or(round_ms, |ms| ms.max(now_ms + RETRY_MS).min(round_ms));
         match requests.recv_timeout(Duration::from_millis(wake_ms.saturating_sub(now_ms))) {
             Err(RecvTimeoutError::Timeout) if wake_ms < round_ms => {}

@@ -45,7 +45,7 @@ pub(crate) type WrittenSnapshot = (Zxid, PathBuf);
 pub(crate) enum Need {
     /// The logs have the same data, so a shutdown abandons the snapshot.
     Optional,
-    /// A repair, the next start or a rollback depends on it.
+    /// A repair or the next start depends on it.
     Essential,
 }
 
@@ -150,7 +150,14 @@ impl SnapshotRequests {
     /// next regular one may be days away.
     pub(crate) fn retry_failed(&self, dispatcher: &Dispatcher) {
         let has_failed = dispatcher.services.health.disk_writes.is_failing(DiskWrite::Snapshot);
-        if has_failed && clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
+        if has_failed {
+            self.begin_after_pause(dispatcher);
+        }
+    }
+
+    /// Starts an optional snapshot, unless the pause after the last one is not over.
+    pub(super) fn begin_after_pause(&self, dispatcher: &Dispatcher) {
+        if clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
             self.begin_optional(dispatcher, MIN_LOG_SPACE_BYTES);
         }
     }

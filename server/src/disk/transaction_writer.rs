@@ -250,9 +250,8 @@ impl Writer for TransactionWriter {
         SnapshotStatus { is_running: snapshots.is_running(), has_failed: snapshots.has_failed() }
     }
 
-    fn begin_snapshot(&mut self, is_for_rollback: bool) -> bool {
-        let need = if is_for_rollback { Need::Essential } else { Need::Optional };
-        self.snapshots.begin(&self.dispatcher, need) == StartOutcome::Started
+    fn begin_snapshot(&mut self) -> bool {
+        self.snapshots.begin(&self.dispatcher, Need::Optional) == StartOutcome::Started
     }
 
     fn hurry_snapshot(&mut self) {

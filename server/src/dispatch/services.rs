@@ -12,6 +12,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
 use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
+use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::sessions::SessionReportCounter;
 use oxkeeper_replica::limits::meter::PathSampler;
 use oxkeeper_replica::wire::clickhouse::KeeperExtensions;
@@ -43,6 +44,9 @@ pub(crate) struct Services {
     pub earlier_connections_end_ms: Option<i64>,
     /// Lets a file repair stop the transaction writer's appends, or roll its log.
     pub log_gate: LogGate,
+    /// After a rollback, ZooKeeper would decode no transaction up to this one. `None` until the
+    /// snapshot for that is complete.
+    pub readable_after: Mutex<Option<Zxid>>,
     pub slow_sync: SlowSync,
     pub health: HealthObservations,
     /// The result of [`ServerConfig::former_member_id`] at startup. It is cached because that call
@@ -105,6 +109,7 @@ impl Services {
             session_notes: Arc::default(),
             earlier_connections_end_ms: startup.earlier_connections_end_ms,
             log_gate: LogGate::default(),
+            readable_after: Mutex::default(),
             slow_sync: SlowSync::default(),
             health: HealthObservations::new(now_ms, config.ensemble.is_none()),
             former_member_id: config.former_member_id(),

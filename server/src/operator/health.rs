@@ -40,7 +40,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     // Except at shutdown, the status changes only while the core is locked. Reading the status
     // under that lock keeps it consistent with the values that are read from the core.
     let core = dispatcher.core();
-    let ensemble = config
+    let mut ensemble = config
         .ensemble
         .as_ref()
         .map(|startup_config| observations.ensemble(startup_config, core.peer(), now.mono_ms));
@@ -51,6 +51,12 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let protection = core.peer().session_protection(now.mono_ms);
     let key_record = core.peer().session_key();
     drop(core);
+
+    // A transaction that the snapshot for a rollback covers is no obstacle.
+    if let Some(ensemble) = &mut ensemble {
+        let covered = *unpoisoned(services.readable_after.lock());
+        ensemble.last_incompatible_txn.take_if(|zxid| Some(*zxid) <= covered);
+    }
 
     let tree = dispatcher.tree();
     let keeper_znodes = KEEPER_ZNODES.into_iter().filter(|path| tree.get(path).is_some()).collect();

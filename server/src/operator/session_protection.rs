@@ -1,6 +1,7 @@
 //! Describes the protection of sessions for `hlth` and `status`.
 
 use crate::dispatch::services::Services;
+use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::health::{Rollback, Sessions};
 use oxkeeper_proto::{KeyRecord, SessionId};
 use oxkeeper_tree::Tree;
@@ -16,9 +17,12 @@ pub(super) fn describe(
     let is_member = config.ensemble.is_some();
     let name = |sid: Sid| if is_member { format!("server {sid}") } else { "this server".into() };
     let has_option = config.compatible_with.is_some();
+    let has_snapshot = unpoisoned(services.readable_after.lock()).is_some();
     let rollback = |reason: Option<String>| Rollback {
         keeps_sessions: reason.is_none(),
         reason: reason.unwrap_or_default(),
+        version: config.compatible_with.map(|version| version.to_string()),
+        has_snapshot,
     };
 
     if services.schemes.passwords().has_secret_file() {

@@ -8,7 +8,6 @@
 //! of those waits: they return a [`Halt`], and the caller decides when to try again.
 
 mod queue;
-mod rollback;
 mod snapshot_schedule;
 mod work;
 
@@ -136,7 +135,7 @@ pub trait Writer: Sized {
     fn snapshot_status(&self) -> SnapshotStatus;
 
     /// Starts a snapshot in the background. Returns false if one is running.
-    fn begin_snapshot(&mut self, is_for_rollback: bool) -> bool;
+    fn begin_snapshot(&mut self) -> bool;
 
     /// Reduces the throttling of the running snapshot.
     fn hurry_snapshot(&mut self);
@@ -178,7 +177,6 @@ pub trait Writer: Sized {
         self.handle_synced(inputs.into_iter().flatten());
 
         let state = self.state();
-        state.schedule.rollback.record_written(state.batch[0].zxid);
         for entry in state.batch.drain(..) {
             state.schedule.record(&entry);
         }

@@ -409,6 +409,7 @@ impl Core {
                     self.reap(now, tree, &path, max_never_used_ms);
                 }
             }
+            Input::EmptyTxn => self.close_unused_session(now, tree),
             Input::Done { step } => {
                 // A step before the barrier may have replaced the tree.
                 self.report_mismatch(now, tree);
@@ -519,6 +520,22 @@ impl Core {
             Role::Leading(_) => self.write(now, tree, write),
             Role::Learning(_) => self.forward(now, tree, write),
             Role::Looking | Role::Elected(_) | Role::Rejoining => self.hold(write),
+        }
+    }
+
+    /// Closes a session that was never opened. That is a transaction on every leader, ZooKeeper
+    /// included. The id must be a new one, because its ephemeral znodes are deleted.
+    fn close_unused_session(&mut self, now: Now, tree: &Tree) {
+        let is_taken = |id| tree.session_timeout_ms(id).is_some();
+        let session = allocate_session_id(&mut self.next_session, None, is_taken);
+        match self.role {
+            Role::Leading(_) if !self.is_disk_full() && !self.zab.is_draining() => {
+                self.close_session(now, tree, session, 0, None);
+            }
+            Role::Learning(_) => {
+                self.zab.request(session, 0, OpCode::CLOSE_SESSION, Bytes::new(), None);
+            }
+            _ => {}
         }
     }
 

@@ -135,6 +135,17 @@ impl Store {
         base == last_zxid || (self.written_snapshot == Some(base) && is_continued)
     }
 
+    /// Returns the zxid of the snapshot from which a start would recover.
+    pub fn base_zxid(&self) -> Zxid {
+        self.inventory.base_zxid()
+    }
+
+    /// Returns the first zxid of the oldest log that begins after `zxid`.
+    pub fn first_log_after(&self, zxid: Zxid) -> Option<Zxid> {
+        let logs = self.inventory.logs.opened_after(zxid);
+        logs.iter().map(|log| log.first).find(|first| *first > zxid)
+    }
+
     fn newest_own_file(&self) -> io::Result<Option<(Zxid, Entry)>> {
         self.newest_snapshot_file(|entry| {
             self.own_snapshots.contains(&(entry.name.clone(), entry.size))

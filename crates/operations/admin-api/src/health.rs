@@ -97,6 +97,10 @@ pub struct Rollback {
     pub keeps_sessions: bool,
     /// Why they may not; empty if they do.
     pub reason: String,
+    /// The value of `oxkeeper.compatibleWith` with which the server runs.
+    pub version: Option<String>,
+    /// Whether that version would read no file that was written without the option.
+    pub has_snapshot: bool,
 }
 
 /// A failed health check.

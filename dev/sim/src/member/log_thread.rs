@@ -122,7 +122,7 @@ impl Writer for LogThread<'_> {
         self.member.snapshots.status()
     }
 
-    fn begin_snapshot(&mut self, _: bool) -> bool {
+    fn begin_snapshot(&mut self) -> bool {
         self.member.snapshots.begin(&mut self.member.tree, &self.member.store)
     }
 

@@ -23,7 +23,6 @@ pub(crate) fn schedule_options(services: &Services) -> ScheduleOptions {
         size_limit_bytes: config.storage.snap_size_limit_bytes,
         min_postponed_bytes: may_postpone.then_some(MIN_POSTPONED_SNAPSHOT_BYTES),
         compression: config.compression(),
-        needs_rollback_snapshot: config.compatible_with.is_some(),
         seed: services.now().wall_ms as u64,
     }
 }

@@ -79,7 +79,7 @@ impl TransactionWriter {
         exit_fatally(reason)
     }
 
-    /// Rolls the log if a repair has asked for it.
+    /// Rolls the log if a repair or the preparation of a rollback has asked for it.
     pub(super) fn roll_if_requested(&mut self) {
         let gate = &self.dispatcher.services.log_gate;
         if gate.must_roll() {

@@ -5,7 +5,6 @@
 //! log is as long as that snapshot would be. The log is not rolled meanwhile, so the newest
 //! snapshot and the newest log cover as much as they do without postponing.
 
-use super::rollback::RollbackSnapshot;
 use super::{Halt, LogEntry, Writer};
 use log::warn;
 use oxkeeper_store::format::log::RECORD_OVERHEAD_BYTES;
@@ -57,8 +56,6 @@ pub struct ScheduleOptions {
     /// Only a larger snapshot is postponed. `None` if none is.
     pub min_postponed_bytes: Option<u64>,
     pub compression: Compression,
-    /// Whether `oxkeeper.compatibleWith` asks for one extra snapshot.
-    pub needs_rollback_snapshot: bool,
     /// Seeds the random limits.
     pub seed: u64,
 }
@@ -114,7 +111,6 @@ pub(super) struct SnapshotSchedule {
     postponement: Option<Postponement>,
     /// The state of the random number generator, which must not be 0.
     random: u64,
-    pub rollback: RollbackSnapshot,
 }
 
 impl SnapshotSchedule {
@@ -135,7 +131,6 @@ impl SnapshotSchedule {
             bytes_due: None,
             postponement: None,
             random: options.seed | 1,
-            rollback: RollbackSnapshot::new(options.needs_rollback_snapshot),
         };
         schedule.draw_limits();
         // Without a size, the last snapshot is of the current tree.
@@ -241,11 +236,8 @@ pub(super) fn snapshot_if_due(writer: &mut impl Writer) -> Result<(), Halt> {
     let schedule = &state.schedule;
     let new_bytes = log_bytes.saturating_sub(schedule.log_bytes_at_last);
     let is_due_by_size = schedule.bytes_due.is_some_and(|due| new_bytes > due);
-    let rollback = schedule.rollback;
     let is_due_by_count = schedule.txns > schedule.txns_due && !postpone(writer);
-    let is_for_rollback =
-        rollback.is_due(|| writer.tree().last_zxid()) && !writer.snapshot_status().is_running;
-    if !is_due_by_count && !is_due_by_size && !is_for_rollback {
+    if !is_due_by_count && !is_due_by_size {
         return Ok(());
     }
 
@@ -253,7 +245,7 @@ pub(super) fn snapshot_if_due(writer: &mut impl Writer) -> Result<(), Halt> {
     state.schedule.restart(log_bytes);
     state.ledger.log().roll_if_possible().map_err(|failure| Halt::LogFailed(failure.0))?;
 
-    if !writer.begin_snapshot(is_for_rollback) {
+    if !writer.begin_snapshot() {
         warn!("Too busy to snap, skipping");
         let schedule = &mut writer.state().schedule;
         if !is_due_by_count || schedule.skipped_txns > URGENT_TXNS {
@@ -265,9 +257,6 @@ pub(super) fn snapshot_if_due(writer: &mut impl Writer) -> Result<(), Halt> {
 
     let snapshot_bytes = estimate_snapshot_bytes(&writer.tree());
     let schedule = &mut writer.state().schedule;
-    if is_for_rollback {
-        schedule.rollback = RollbackSnapshot::NotNeeded;
-    }
     schedule.skipped_txns = 0;
     schedule.allow_postponing(snapshot_bytes);
     Ok(())
@@ -311,7 +300,6 @@ mod tests {
             size_limit_bytes: None,
             min_postponed_bytes: Some(0),
             compression,
-            needs_rollback_snapshot: false,
             seed,
         };
         let replayed =

@@ -177,6 +177,9 @@ pub enum Input {
         /// never.
         max_never_used_ms: i64,
     },
+    /// Asks for a transaction that changes nothing, and that every ZooKeeper version can read. The
+    /// request is dropped if no write is possible now.
+    EmptyTxn,
     /// A step of [`Output::Disk`], and everything before it, is durable.
     Done {
         /// Number of the step.
