@@ -125,8 +125,12 @@ fn start_logging(request: &Request, config: &ServerConfig, notices: &[Notice]) {
     // The zone is set first, because the log's timestamps use it.
     Zone::set_local(config.time_zone.as_deref().unwrap_or_default());
     let operator = &config.operator;
+    // ZooKeeper's scripts call this binary as `java`, and leave the rotation to a logging
+    // configuration that it does not read.
+    let invoked_as = std::env::args_os().next().unwrap_or_default();
     let log_options = logging::LogOptions {
         root_logger: request.root_logger().map(str::to_owned),
+        avoids_unrotated_file: Path::new(&invoked_as).ends_with("java"),
         my_id: config.my_id,
         file: operator.log_file.clone(),
         file_bytes: operator.log_file_bytes,

@@ -32,6 +32,8 @@ pub struct LogOptions {
     /// The value of `-Dzookeeper.root.logger`: a level followed by appenders, such as
     /// `INFO,CONSOLE,ROLLINGFILE`. If it names neither of these appenders, the console is used.
     pub root_logger: Option<String>,
+    /// Whether the rolling file replaces a console that is a regular file, which nothing rotates.
+    pub avoids_unrotated_file: bool,
     /// `myid`, which each line contains.
     pub my_id: Option<i64>,
     /// The path for the appender `ROLLINGFILE`.
@@ -97,7 +99,12 @@ pub fn start(options: &LogOptions, first_line: &str) {
         _ => builder.filter_level(level_of(options.root_logger.as_deref())),
     };
 
-    let appenders = Appenders::parse(options.root_logger.as_deref());
+    let configured = Appenders::parse(options.root_logger.as_deref());
+    let is_redirected = configured == Appenders::Console
+        && options.avoids_unrotated_file
+        && console().is_regular_file();
+    let appenders = if is_redirected { Appenders::File } else { configured };
+
     let mut file = None;
     let mut open_error = None;
     if appenders != Appenders::Console {
@@ -105,6 +112,11 @@ pub fn start(options: &LogOptions, first_line: &str) {
             Ok(opened) => file = Some(opened),
             Err(error) => open_error = Some(error),
         }
+    }
+
+    if is_redirected && file.is_some() {
+        let path = std::path::absolute(&options.file).unwrap_or_else(|_| options.file.clone());
+        console().write(format!("Oxkeeper logs to {}\n", path.display()).as_bytes());
     }
 
     let server_log = ServerLog {

@@ -60,6 +60,11 @@ impl Console {
         self.stream().is_none_or(|stream| stream.poll(STALL_TIMEOUT))
     }
 
+    pub(super) fn is_regular_file(self) -> bool {
+        let fd = [rustix::stdio::stdout(), rustix::stdio::stderr()][self as usize];
+        fstat(fd).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile)
+    }
+
     pub(super) fn has_unfinished_line(self) -> bool {
         self.stream().is_some_and(|stream| !unpoisoned(stream.unfinished.lock()).is_empty())
     }
