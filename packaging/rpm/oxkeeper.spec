@@ -111,7 +111,9 @@ for directory in /var/lib/zookeeper /var/log/zookeeper; do
   # A directory with another owner or with files may belong to a server that runs as another user.
   if [ "$(stat -L -c %%u "$directory")" = 0 ] && /usr/share/oxkeeper/service-user is-safe "$directory" &&
     [ -z "$(find "$directory/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name myid -print -quit)" ]; then
-    { chown zookeeper:zookeeper "$directory" && chmod 750 "$directory"; } || :
+    chown zookeeper:zookeeper "$directory" || continue
+    # Other users may read myid. The server closes version-2.
+    [ "$directory" = /var/lib/zookeeper ] || chmod 750 "$directory" || :
   fi
 done
 if [ ! -e /etc/zookeeper/conf ] && [ ! -L /etc/zookeeper/conf ]; then
@@ -204,7 +206,7 @@ fi
 %config(noreplace) %attr(0644,zookeeper,zookeeper) /etc/zookeeper/conf_oxkeeper/zoo.cfg
 %config(noreplace) /etc/zookeeper/conf_oxkeeper/environment
 # rpm would reset the owner of an existing directory at each installation, so %%posttrans creates these.
-%ghost %dir %attr(0750,zookeeper,zookeeper) /var/lib/zookeeper
+%ghost %dir %attr(0755,zookeeper,zookeeper) /var/lib/zookeeper
 %ghost %dir %attr(0750,zookeeper,zookeeper) /var/log/zookeeper
 
 %if %{with capi}

@@ -185,10 +185,8 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     }
 
     let failed = |error: io::Error| Failure::of_file(file, &error);
-    let is_data = file.ends_with("myid");
     if let Some(directory) = file.parent() {
-        let create = if is_data { create_data_directory } else { create_directories };
-        create(directory).map_err(failed)?;
+        create_directories(directory).map_err(failed)?;
     }
 
     // Only the owner may read a file with passwords.
@@ -197,8 +195,8 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     } else {
         0o666
     };
-    let created = if is_data {
-        oxkeeper_kernel::create::new_file(file)
+    let created = if file.ends_with("myid") {
+        oxkeeper_kernel::create::new_public_file(file)
     } else {
         File::options().write(true).create_new(true).mode(mode).open(file)
     };

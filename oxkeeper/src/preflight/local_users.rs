@@ -13,7 +13,7 @@ pub(super) fn check(report: &Report, config: &ServerConfig, running: Option<&Run
         report.warn(&format!(
             "every local user can read the data in {}, but new files are closed to all but their \
              owner and group: add backup jobs and other readers to that group, then run chmod -R \
-             o-rwx on dataDir and dataLogDir",
+             o-rwx on version-2 in dataDir and dataLogDir",
             config.data_dir.display()
         ));
     }

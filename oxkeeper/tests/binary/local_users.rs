@@ -48,9 +48,15 @@ fn new_data_is_closed_to_other_users_and_has_no_login_without_a_colon() {
     });
     assert!(audit.contains("***") && !audit.contains("CANARY"), "{audit}");
     ensemble.kill(1);
-    for name in ["data", "logs", "audit"] {
+    for name in ["data/version-2", "logs/version-2", "audit"] {
         assert_closed(&home.join(name));
     }
+
+    // `zkServer.sh status` needs these two. What the umask leaves of them shows in a new directory.
+    fs::create_dir(home.join("default")).unwrap();
+    let others = |name: &str| fs::metadata(home.join(name)).unwrap().permissions().mode() & 0o7;
+    let allowed = others("default");
+    assert_eq!([others("data"), others("data/myid")], [allowed & 0o5, allowed & 0o4]);
 
     // Copies are closed even if their source is not.
     let is_reported = || run(&home, "preflight --offline zoo.cfg").contains("every local user");

@@ -121,7 +121,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 fn create_file(path: &Path, text: &str) -> Result<(), Failure> {
     let create = || {
-        let mut file = oxkeeper_kernel::create::new_file(path)?;
+        let mut file = oxkeeper_kernel::create::new_public_file(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         sync_parent(path)

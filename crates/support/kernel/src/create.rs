@@ -17,6 +17,9 @@ use std::path::Path;
 pub const FILE_MODE: u32 = 0o660;
 /// The mode of a new data directory, before the umask applies.
 pub const DIRECTORY_MODE: u32 = 0o770;
+/// The mode of a new `dataDir` or `dataLogDir`. Other users need `myid` and the PID file for
+/// `zkServer.sh status`; the data is in `version-2`.
+pub const OPEN_DIRECTORY_MODE: u32 = 0o775;
 
 /// Creates a data file for writing, or truncates an existing one.
 pub fn file(path: &Path) -> io::Result<File> {
@@ -26,6 +29,11 @@ pub fn file(path: &Path) -> io::Result<File> {
 /// Creates a data file for writing. Fails if the name exists.
 pub fn new_file(path: &Path) -> io::Result<File> {
     file_at(CWD, path, OFlags::WRONLY | OFlags::EXCL, FILE_MODE)
+}
+
+/// As [`new_file`], for a file without data, which other users may read.
+pub fn new_public_file(path: &Path) -> io::Result<File> {
+    file_at(CWD, path, OFlags::WRONLY | OFlags::EXCL, FILE_MODE | 0o004)
 }
 
 /// As `openat` with `O_CREAT`. An existing file keeps its mode and owner.

@@ -173,11 +173,10 @@ impl<T: Root> Disk for T {
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
         match self.directory() {
             None => {
-                // The parent of a `version-2` is a data directory too.
                 if directory.ends_with(names::VERSION_DIRECTORY)
                     && let Some(parent) = directory.parent()
                 {
-                    create::directories(parent, create::DIRECTORY_MODE)?;
+                    create::directories(parent, create::OPEN_DIRECTORY_MODE)?;
                 }
                 create::directories(directory, create::DIRECTORY_MODE)
             }

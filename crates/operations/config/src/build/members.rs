@@ -316,6 +316,10 @@ impl Loader {
         }
 
         let path = data_dir.unwrap_or_default().join("myid");
+        if let Err(error) = path.try_exists() {
+            return self.problems.push(format!("{} cannot be read: {error}", path.display()));
+        }
+
         let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
         self.problems.push(format!(
             "myid file is missing: write this server's id, the N of its server.N line ({}), \
