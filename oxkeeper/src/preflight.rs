@@ -5,6 +5,7 @@ mod admin_server;
 mod clickhouse;
 mod data_files;
 pub(crate) mod dry_run;
+mod flags;
 mod hbase_site;
 mod java_only;
 mod limits;
@@ -18,12 +19,15 @@ mod rollback;
 mod running;
 pub(crate) mod settings;
 
+pub(crate) use flags::Flags;
 pub(crate) use report::Report;
+pub(crate) use running::identify;
 
 use crate::common::locate::directories_of;
 use crate::common::security;
 use members::ServerReports;
 pub(crate) use members::refuse_reload_for_unlisted;
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
@@ -42,6 +46,21 @@ use std::sync::Mutex;
 
 /// The first argument that selects [`dry_run`].
 pub(crate) const FLAG: &str = "--preflight";
+
+/// The `rollback:` line if the checks end early.
+const NO_START: &str = "not prepared: the server would not start";
+
+/// How much is checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// What is certain to prevent a start. It reads no data and contacts no server, so that a hung
+    /// server or one with corrupt files can be restarted.
+    Restart,
+    /// Everything on this host.
+    Offline,
+    /// Also the running servers.
+    Ensemble,
+}
 
 /// Prints the warnings that a start would log.
 struct WarningLogger;
@@ -113,19 +132,33 @@ pub(crate) fn definitions(arguments: &[String]) -> impl Iterator<Item = String> 
 }
 
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
-/// start without options that the scripts set or without its logs, or if the ensemble, which is
-/// asked if `queries_members`, is not ready for a rolling migration.
+/// start without options that the scripts set or without its logs, or if the ensemble is not ready
+/// for a rolling migration.
 pub(crate) fn run(
     file: &Path,
     definitions: &[String],
-    queries_members: bool,
+    flags: Flags,
+    scope: Scope,
 ) -> Result<u8, Failure> {
     let mut report = Report::default();
+    let running = RunningServer::find(oxkeeper_kernel::process::all(), file);
+    let (file, taken) = match running.as_ref().filter(|_| flags == Flags::OfRunningServer) {
+        Some(running) => flags::take(&report, running, file),
+        None => (file.to_owned(), Vec::new()),
+    };
+    let file = file.as_path();
+
     let mut request = Request::from_file(file, |name| std::env::var(name).ok());
-    for definition in definitions {
+    for definition in taken.iter().chain(definitions) {
         request.add_definition(&format!("-D{definition}"));
     }
     let loaded = load(&mut report, &request);
+    if scope == Scope::Restart {
+        if let Some(loaded) = &loaded {
+            check_restart(&mut report, &request, &loaded.config, running.as_ref());
+        }
+        return Ok(report.code);
+    }
 
     for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
         report.fail(EXIT_UNEXPECTED_ERROR, &notice.message);
@@ -135,7 +168,6 @@ pub(crate) fn run(
         report.warn(&notice.message);
     }
     log_appenders::check(&report, &request, file);
-    let running = RunningServer::find(oxkeeper_kernel::process::all(), file);
     for warning in java_only::warnings(file, definitions, running.as_ref()) {
         report.warn(&warning);
     }
@@ -148,11 +180,39 @@ pub(crate) fn run(
     }
 
     let config = loaded.as_ref().map(|loaded| &loaded.config);
-    check_startup(&mut report, &request, file, config, running.as_ref())?;
-    if let Some(config) = config {
-        check_migration(&mut report, &request, config, running.as_ref(), queries_members);
+    let checked = check_startup(&mut report, &request, file, config, running.as_ref());
+    let readiness = match config.filter(|_| checked.is_ok()) {
+        Some(config) => check_migration(&mut report, &request, config, running.as_ref(), scope),
+        None => NO_START.to_owned(),
+    };
+    say!("rollback: {}", Escaped::new(readiness, Notation::Rust));
+    checked.map(|()| report.code)
+}
+
+/// Runs the checks of [`Scope::Restart`], and reports the settings that the restart would change.
+fn check_restart(
+    report: &mut Report,
+    request: &Request,
+    config: &ServerConfig,
+    running: Option<&RunningServer>,
+) {
+    if let Err(error) = config.check_directories() {
+        report.fail(code_of(error.exit_code), &error.message);
     }
-    Ok(report.code)
+    // A member starts even without its logs.
+    if config.ensemble.is_none() {
+        data_files::check_log_directory(report, &config.directories(), false);
+    }
+
+    start::prepare(request, config);
+    report.add(start::check_security(config));
+    let replaced = running.and_then(RunningServer::replaced_process);
+    let listeners = replaced.map(listeners::list).unwrap_or_default();
+    let released = own_ports::released(config, &listeners);
+    let is_complete = listeners.iter().any(|listener| listener.is_held);
+    report.add(start::check_ports_replacing(config, &released, is_complete));
+
+    replacement::check(report, config, running, ServerReports::default());
 }
 
 /// Loads the configuration, or reports each of its errors.
@@ -209,7 +269,7 @@ fn check_startup(
         report.add(with_warnings("", || as_user(user.as_ref(), || start::check_security(config))));
         let listeners = replaced.map(listeners::list).unwrap_or_default();
         let released = own_ports::released(config, &listeners);
-        report.add(start::check_ports_replacing(config, &released));
+        report.add(start::check_ports_replacing(config, &released, false));
         report.add(start::check_own_address(config));
         report.add(start::check_disk_space(config));
         if let Some(id) = config.former_member_id() {
@@ -258,15 +318,16 @@ fn check_data(report: &mut Report, config: &ServerConfig, user: Option<&User>, i
 }
 
 /// Checks what changes when this configuration replaces a running server, and whether a rollback
-/// would work.
+/// would work. Returns the text of the `rollback:` line.
 fn check_migration(
     report: &mut Report,
     request: &Request,
     config: &ServerConfig,
     running: Option<&RunningServer>,
-    queries_members: bool,
-) {
-    let reports = match queries_members {
+    scope: Scope,
+) -> String {
+    let queries_members = scope == Scope::Ensemble;
+    let mut reports = match queries_members {
         true => check_running_servers(report, config),
         false => ServerReports::default(),
     };
@@ -275,15 +336,30 @@ fn check_migration(
     for warning in admin_server::warnings(config, &reports) {
         report.warn(warning);
     }
-    for warning in rollback::warnings(request, config, replaced) {
-        report.warn(&warning);
+    let obstacles = rollback::warnings(request, config, replaced);
+    for warning in &obstacles {
+        report.warn(warning);
     }
 
     local_users::check(report, config, running);
+    let servers = std::mem::take(&mut reports.servers);
     replacement::check(report, config, running, reports);
     if queries_members {
         report.add(start::check_quorum_tls(config));
         report.add(start::check_member_hostnames(config));
+    }
+
+    let Some(version) = config.compatible_with else {
+        return "not prepared: oxkeeper.compatibleWith is not set".to_owned();
+    };
+    if !obstacles.is_empty() {
+        format!("not prepared: ZooKeeper {version} would not work with the settings named above")
+    } else if !queries_members {
+        "waiting for a check of the running servers: run this with --members".to_owned()
+    } else if report.code != 0 {
+        "waiting until the problems above are resolved".to_owned()
+    } else {
+        rollback::readiness::describe(version, &servers)
     }
 }
 

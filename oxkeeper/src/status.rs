@@ -10,6 +10,7 @@ mod split_brain;
 mod table;
 mod view;
 mod voters;
+pub(crate) mod wait;
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::address::Address;
@@ -43,9 +44,13 @@ pub(crate) fn run_cluster(
     timeout: Duration,
     is_json: bool,
 ) -> Result<u8, Failure> {
+    Ok(query_cluster(arguments, timeout)?.print(is_json))
+}
+
+fn query_cluster(arguments: &[String], timeout: Duration) -> Result<Report, Failure> {
     let cluster::Cluster { servers, problems } =
         cluster::discover(&listed_servers(arguments), timeout)?;
-    Ok(Report { warnings: problems, ..query(&servers, timeout)? }.print(is_json))
+    Ok(Report { warnings: problems, ..query(&servers, timeout)? })
 }
 
 /// Prints each server's role and state, and what is wrong. The exit code is 1 if one does not serve

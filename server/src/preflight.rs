@@ -171,14 +171,19 @@ pub fn check_disk_space(config: &ServerConfig) -> Vec<Finding> {
 /// is in use is only a warning, because the server to be replaced may hold it.
 #[must_use]
 pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
-    check_ports_replacing(config, &[])
+    check_ports_replacing(config, &[], false)
 }
 
 /// As [`check_ports`], but the server to be replaced is known to hold the `released` ports. They
-/// will be free once it has stopped, so they pass the check.
+/// will be free once it has stopped, so they pass the check. If that list `is_complete`, any other
+/// port in use is a failure.
 #[must_use]
-pub fn check_ports_replacing(config: &ServerConfig, released: &[u16]) -> Vec<Finding> {
-    let mut ports = Ports { released: released.to_vec(), ..Ports::default() };
+pub fn check_ports_replacing(
+    config: &ServerConfig,
+    released: &[u16],
+    is_complete: bool,
+) -> Vec<Finding> {
+    let mut ports = Ports { released: released.to_vec(), is_complete, ..Ports::default() };
     ports.check_metrics(config);
     ports.check_admin(config);
     ports.check_clients(config);
@@ -254,6 +259,8 @@ struct Ports {
     bound: Vec<BoundPort>,
     /// The ports that the server to be replaced holds, with one entry for each of its sockets.
     released: Vec<u16>,
+    /// Whether no other port will be released.
+    is_complete: bool,
 }
 
 struct BoundPort {
@@ -370,6 +377,7 @@ impl Ports {
                 let text = format!("{option} {port} is in use by the server to be replaced");
                 return self.findings.push(Finding::Passed(text));
             }
+            _ if self.is_complete => (text, exit_code),
             (io::ErrorKind::AddrInUse, None) => {
                 (format!("{text}: unless the server to be replaced has it, choose another"), None)
             }

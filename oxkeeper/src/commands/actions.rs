@@ -5,6 +5,7 @@ use super::{SUBCOMMANDS, command_of, root_command};
 use crate::common::calendar::LocalZone;
 use crate::common::locate::directories_of;
 use crate::common::{locate, output, point_in_time};
+use crate::preflight::{Flags, Scope};
 use crate::{bench, java, manual, preflight};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -77,6 +78,19 @@ pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
+    if let Some(limit_ms) = matches.get_one::<u64>("wait") {
+        let limit = Duration::from_millis(*limit_ms);
+        let is_cluster = matches.get_flag("cluster");
+        let is_json = matches.get_flag("json");
+        return crate::status::wait::run(
+            &servers(matches),
+            timeout(matches),
+            is_cluster,
+            is_json,
+            limit,
+        );
+    }
+
     let run =
         if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
     run(&servers(matches), timeout(matches), matches.get_flag("json"))
@@ -342,11 +356,20 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn locate(matches: &ArgMatches) -> Result<u8, Failure> {
-    locate::run(config_file(matches))
+    let file = config_file(matches);
+    let Some(pid_file) = path(matches, "pid-file") else { return locate::run(file) };
+
+    for id in preflight::identify::servers(file, pid_file).map_err(Failure::unexpected)? {
+        say!("{id}");
+    }
+    Ok(0)
 }
 
 pub(super) fn preflight(matches: &ArgMatches) -> Result<u8, Failure> {
-    preflight::run(config_file(matches), &texts(matches, "define"), !matches.get_flag("offline"))
+    let scope = if matches.get_flag("offline") { Scope::Offline } else { Scope::Ensemble };
+    let definitions = texts(matches, "define");
+    let flags = Flags::of_operator(&definitions);
+    preflight::run(config_file(matches), &definitions, flags, scope)
 }
 
 pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {

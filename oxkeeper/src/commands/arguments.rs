@@ -134,6 +134,17 @@ pub(super) fn status(command: Command) -> Command {
         )
         .arg(server_option().action(ArgAction::Append))
         .arg(switch("cluster", "Also query all other members of the ensemble"))
+        .arg(
+            option(
+                "wait",
+                "LIMIT",
+                "Wait until all members serve and are in sync; at most 5m by default",
+            )
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("5m")
+            .value_parser(point_in_time::parse_duration_ms),
+        )
         .arg(switch("json", "Print one JSON object instead of text"))
         .arg(timeout())
         .after_help(format!(
@@ -588,12 +599,20 @@ pub(super) fn reload(command: Command) -> Command {
 }
 
 pub(super) fn locate(command: Command) -> Command {
-    with_config(command).after_help(
-        "Parses the file as the server does, and changes nothing. The output is for `eval` in \
+    with_config(command)
+        .arg(
+            option("pid-file", "FILE", "Print the process ids of the running server instead")
+                .value_parser(value_parser!(PathBuf)),
+        )
+        .after_help(
+            "Parses the file as the server does, and changes nothing. The output is for `eval` in \
              a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and isSSL, and \
-             for zkServer.sh also formerPidDir, isStopping and clientPortReport. Unset values are \
-             empty. The exit code is 2 if the file cannot be read or has no dataDir.",
-    )
+             for zkServer.sh also isStopping and clientPortReport. Unset values are empty. The \
+             exit code is 2 if the file cannot be read or has no dataDir.\n\n\
+             With --pid-file, it prints each server that uses this zoo.cfg or its dataDir. FILE is \
+             only a hint, and may be missing. The exit code is 1 if it cannot tell whether a \
+             server runs.",
+        )
 }
 
 pub(super) fn preflight(command: Command) -> Command {
@@ -602,13 +621,14 @@ pub(super) fn preflight(command: Command) -> Command {
         .arg(switch("members", "Also query the ensemble (default)").conflicts_with("offline"))
         .arg(switch("offline", "Check local files only, and contact no other server"))
         .after_help(
-            "Changes nothing. If zoo.cfg lists an ensemble, its members are queried for their \
-             versions, roles and configuration. If the server would fail to start, the exit code \
-             is the server's. It is 1 if the server would miss options that only the scripts read \
-             (java.env), if logs are missing or do not match their digests, if stopping this \
-             member now is unsafe, or if the ensemble needs oxkeeper.compatibleWith. If that \
-             option is set, settings that would keep this ZooKeeper version from working are \
-             warnings.",
+            "Changes nothing. Without -D flags, SERVER_JVMFLAGS and JVMFLAGS, it takes the flags and \
+             the working directory of the server that runs on this dataDir. If zoo.cfg lists an \
+             ensemble, its members are queried for their versions, roles and configuration. If the \
+             server would fail to start, the exit code is the server's. It is 1 if the server \
+             would miss options that only the scripts read (java.env), if logs are missing or do \
+             not match their digests, if stopping this member now is unsafe, or if the ensemble \
+             needs oxkeeper.compatibleWith. The last line says whether a rollback to ZooKeeper is \
+             ready, and does not change the exit code.",
         )
 }
 

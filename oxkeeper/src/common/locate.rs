@@ -3,9 +3,9 @@
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{PartialConfig, PortSource};
-use oxkeeper_java_text::bounded;
-use oxkeeper_store::Directories;
-use std::io::Write as _;
+use oxkeeper_store::{Directories, names};
+use std::fs::File;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub(crate) fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure>
 pub(crate) fn directories_of(file: &Path) -> Result<Directories, Failure> {
     // `read_partial_config` reports every error as a usage error. Opening the file first gives an
     // unreadable file a different exit code.
-    std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
+    File::open(file).map_err(|error| Failure::of_file(file, &error))?;
     let partial_config = read_partial_config(file)?;
     let Some(data) = partial_config.data_dir else {
         return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
@@ -55,6 +55,8 @@ impl StatusTarget {
 pub(crate) fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
     const NO_ID: &str =
         "myid could not be determined, will not able to locate clientPort in the server configs.";
+    const DENIED_ID: &str =
+        "Cannot read myid: permission denied. Give this user access to dataDir and that file.";
     const NOT_STATIC: &str =
         "Client port not found in static config file. Looking in dynamic config file.";
     const NOT_DYNAMIC: &str = "Client port not found in the server configs";
@@ -73,6 +75,13 @@ pub(crate) fn port_search_report(partial_config: Option<&PartialConfig>) -> Stri
         }
         Some(PortSource::SecureClientPort) | None => vec![NO_ID, NOT_PLAIN],
     };
+
+    // Without `myid`, the server's own `server.N` line is unknown.
+    let data_dir = partial_config.and_then(|partial_config| partial_config.data_dir.as_ref());
+    let my_id = data_dir.filter(|_| source.is_none()).map(|it| File::open(it.join(names::MY_ID)));
+    if matches!(my_id, Some(Err(error)) if error.kind() == ErrorKind::PermissionDenied) {
+        lines.insert(0, DENIED_ID);
+    }
 
     let result = match partial_config.and_then(StatusTarget::from_config) {
         Some(StatusTarget { host, port, is_secure }) => {
@@ -109,7 +118,6 @@ pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     for (name, value) in [
         ("dataDir", directory(|config| config.data_dir.as_deref())),
         ("dataLogDir", directory(|config| config.data_log_dir.as_deref())),
-        ("formerPidDir", legacy_pid_directory(&bounded::read(file).unwrap_or_default())),
         ("isStopping", is_stopping.to_string().into_bytes()),
         ("clientPortAddress", part(|target| target.host.clone())),
         ("clientPort", part(|target| target.port.to_string())),
@@ -129,21 +137,6 @@ pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     }
 }
 
-/// Returns the directory in which `zkServer.sh` of ZooKeeper, and of Oxkeeper 0.1.0, keeps
-/// the process id of a server: what follows the last `=` of each line that begins with `dataDir`.
-///
-/// That is not always the data directory. But a server that one of those scripts has started is
-/// still running when the scripts are replaced, and the new ones have to find it in order to stop
-/// it.
-fn legacy_pid_directory(zoo_cfg: &[u8]) -> Vec<u8> {
-    let values: Vec<&[u8]> = zoo_cfg
-        .split(|byte| *byte == b'\n')
-        .filter(|line| line.trim_ascii_start().starts_with(b"dataDir"))
-        .filter_map(|line| line.rsplit(|byte| *byte == b'=').next().map(<[u8]>::trim_ascii))
-        .collect();
-    values.join(&b'\n')
-}
-
 /// Quotes a value so that a shell expands nothing in it.
 fn quoted(value: &[u8]) -> Vec<u8> {
     let pieces: Vec<&[u8]> = value.split(|byte| *byte == b'\'').collect();
@@ -161,20 +154,6 @@ mod tests {
             let script = format!("value={quoted}; printf %s \"$value\"");
             let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
             assert_eq!(output.stdout, value.as_bytes());
-        }
-    }
-
-    #[test]
-    fn legacy_pid_file_directory_is_derived_from_zoo_cfg() {
-        for (text, directory) in [
-            ("#dataDir=/old\n dataDir = /a \r\n", "/a"),
-            ("dataDir=/a # 目录\n", "/a # 目录"),
-            ("dataDir=/a # was dataDir=/b\n", "/b"),
-            ("dataDir=/a\ndataDir=/b\n", "/a\n/b"),
-            ("dataDir:/a\n", "dataDir:/a"),
-            ("dataLogDir=/a\n", ""),
-        ] {
-            assert_eq!(legacy_pid_directory(text.as_bytes()), directory.as_bytes(), "{text}");
         }
     }
 }

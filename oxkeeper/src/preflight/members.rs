@@ -14,6 +14,7 @@ use crate::ensemble::probe::{self, ProbeFailure, ServerInfo};
 use crate::ensemble::release::{Build, Release};
 use crate::preflight::Report;
 use comparison::{Difference, Unlisted};
+use oxkeeper_admin_api::health::Health;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
@@ -39,6 +40,17 @@ pub(crate) struct ServerReports {
     pub own_options: Option<BTreeMap<String, String>>,
     /// The name and the `conf` output of each other member that responded.
     pub other_options: Vec<(String, BTreeMap<String, String>)>,
+    pub servers: Vec<Responder>,
+}
+
+/// A server that has responded.
+pub(crate) struct Responder {
+    pub name: String,
+    /// Whether it is the server of the checked configuration.
+    pub is_own: bool,
+    /// False also if it is not serving, because it then reports no version.
+    pub runs_zookeeper: bool,
+    pub health: Option<Health>,
 }
 
 /// Queries all servers in parallel, and reports why starting or stopping this one would be unsafe.
@@ -162,33 +174,39 @@ fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
     let mut reports =
         ServerReports { oldest, replaced, replaced_oxkeeper, ..ServerReports::default() };
     for (sid, response) in responses {
-        match response {
-            Ok(info) if sid == my_id => reports.own_options = Some(info.options),
-            Ok(info) => reports.other_options.push((format!("server.{sid}"), info.options)),
-            Err(_) => {}
+        let Ok(ServerInfo { build, options, health, .. }) = response else { continue };
+        let is_own = sid == my_id;
+        let name = if is_own { "this server".to_owned() } else { format!("server.{sid}") };
+        if is_own {
+            reports.own_options = Some(options);
+        } else {
+            reports.other_options.push((name.clone(), options));
         }
+        reports.servers.push(Responder { name, is_own, runs_zookeeper: build.is_some(), health });
     }
     reports
 }
 
 /// Queries the server on the client port of a standalone configuration.
 pub(crate) fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
-    if config.security.is_secure_only {
-        return None;
-    }
-    let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
-    let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let endpoint = Endpoint::new(Address { host, port: config.clients.client_port });
+    let mut security = Security::of_process();
+    let address = match config.security.secure_client_address {
+        Some(address) if config.security.is_secure_only || security.has_tls() => {
+            if !security.has_tls() {
+                security = security::with_own_certificate(config).ok()?;
+            }
+            address
+        }
+        _ => config.client_address(),
+    };
+    let ip = address.ip();
+    let host = if ip.is_unspecified() { "localhost".to_owned() } else { ip.to_string() };
+    let endpoints = [Endpoint { address: Address { host, port: address.port() }, security }];
 
-    let srvr = endpoint.send("srvr", probe::TIMEOUT).ok()?;
-    let conf = endpoint.try_send("conf", probe::TIMEOUT);
-    Some(ServerReports {
-        oldest: probe::parse_build(&srvr),
-        replaced: probe::parse_build(&srvr),
-        replaced_oxkeeper: Release::parse_oxkeeper(probe::parse_version(&srvr)),
-        own_options: Some(probe::pairs(&conf.unwrap_or_default(), '=')),
-        other_options: Vec::new(),
-    })
+    let (endpoint, mut info) = probe::query_status(&endpoints).ok()?;
+    info.options =
+        probe::pairs(&endpoint.try_send("conf", probe::TIMEOUT).unwrap_or_default(), '=');
+    Some(summarize(Responses::from([(Sid(0), Ok(info))]), Sid(0)))
 }
 
 /// Returns the advice for members whose client ports are unknown.

@@ -16,9 +16,9 @@ impl Report {
         say!("ok       {message}");
     }
 
-    /// Reports a check that was left out, and needs no action.
+    /// Reports how a check was done, or that it was left out. That needs no action.
     pub(crate) fn note(&self, message: &str) {
-        say!("note     {message}");
+        say!("note     {}", Escaped::new(message, Notation::Rust));
     }
 
     pub(crate) fn warn(&self, message: &str) {

@@ -7,6 +7,7 @@
 //! The rules are those of 3.4.14, 3.5.10, 3.6.4, 3.7.2, 3.8.0, 3.9.6 and 3.10.0 on Java 17.
 
 mod members;
+pub(super) mod readiness;
 mod sasl;
 mod tls;
 mod values;

@@ -3,6 +3,8 @@
 //! The process is a ZooKeeper, `HQuorumPeer` or Oxkeeper server with the same `zoo.cfg`, else the
 //! same `dataDir`, else the same client port. This needs Linux.
 
+pub(crate) mod identify;
+
 use super::hbase_site;
 use oxkeeper_config::args::{CONFIG_PREFIX, SERVER_CLASSES, split_flags};
 use oxkeeper_config::{PartialConfig, is_secret, table};
@@ -62,7 +64,7 @@ impl fmt::Display for RunningServer {
 impl RunningServer {
     pub(super) fn find(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Option<Self> {
         let config = PartialConfig::read(zoo_cfg).ok();
-        let servers = processes.filter_map(|process| Self::inspect(process, zoo_cfg));
+        let servers = processes.filter_map(|process| Self::inspect(process, zoo_cfg, false));
         let matches =
             servers.filter_map(|server| Some((server.compare(zoo_cfg, config.as_ref())?, server)));
         let (evidence, server) = matches.min_by(|(one, _), (other, _)| one.cmp(other))?;
@@ -106,18 +108,24 @@ impl RunningServer {
         (modified > latest_start).then_some(file)
     }
 
-    /// Returns `None` unless the process is a server.
-    fn inspect(process: Process, zoo_cfg: &Path) -> Option<Self> {
+    /// Returns `None` unless the process is a server. If it `may_be_wrapper`, a server's main class
+    /// is enough, whatever the name of the executable is.
+    fn inspect(process: Process, zoo_cfg: &Path, may_be_wrapper: bool) -> Option<Self> {
         let (executable, arguments) = process.arguments.split_first()?;
         let executable = Path::new(executable).file_name()?.to_str()?;
         let is_java = executable == "java";
         let is_check = [crate::preflight::FLAG, oxkeeper_server::CHECK_FLAG]
             .contains(&arguments.first()?.as_str());
-        if is_check || !(is_java || executable.starts_with("oxkeeper")) {
+        if is_check {
             return None;
         }
 
-        let arguments = arguments.to_vec();
+        let arguments = if is_java || executable.starts_with("oxkeeper") {
+            arguments.to_vec()
+        } else {
+            let class = arguments.iter().position(|it| SERVER_CLASSES.contains(&it.as_str()));
+            arguments[class.filter(|_| may_be_wrapper)?..].to_vec()
+        };
         let mut server = Self {
             process,
             flags: Vec::new(),
@@ -130,7 +138,8 @@ impl RunningServer {
 
         let (flags, mut operands) = split_operands(&server.expand(arguments));
         let first = operands.first()?.clone();
-        if first == "server" || SERVER_CLASSES.contains(&first.as_str()) {
+        let has_class = SERVER_CLASSES.contains(&first.as_str());
+        if first == "server" || has_class {
             operands.remove(0);
         } else if is_java && first != HQUORUM_PEER {
             // An unknown main class counts as a server only if its last argument is this zoo.cfg.
@@ -146,6 +155,10 @@ impl RunningServer {
             }
         } else {
             server.read_options(operands)?;
+            // Without a class, the only operand may also be a subcommand.
+            if server.options.is_none() && !has_class && !server.has_file(zoo_cfg) {
+                return None;
+            }
         }
         Some(server)
     }
@@ -155,7 +168,10 @@ impl RunningServer {
     fn read_options(&mut self, operands: Vec<String>) -> Option<()> {
         match operands.as_slice() {
             [file] => {
-                self.options = Some(parse_zoo_cfg(&self.read(file.as_ref()).ok()?)?);
+                self.options = self.read(file.as_ref()).ok().and_then(|it| parse_zoo_cfg(&it));
+                if self.options.is_none() {
+                    self.gaps.push(format!("{file} cannot be read"));
+                }
                 self.file = Some(file.into());
             }
             [port, _, ..] if port.parse::<u16>().is_ok() => {
@@ -232,9 +248,15 @@ impl RunningServer {
         Ok(())
     }
 
+    /// Returns whether it was started with this file, which may have been deleted since.
+    fn has_file(&self, zoo_cfg: &Path) -> bool {
+        let is_deleted = |file: &Path| file == zoo_cfg && file.is_absolute() && !file.exists();
+        self.file.as_ref().is_some_and(|file| self.is_same_file(file, zoo_cfg) || is_deleted(file))
+    }
+
     /// Returns the strongest evidence that `zoo_cfg` is meant to replace this server.
     fn compare(&self, zoo_cfg: &Path, config: Option<&PartialConfig>) -> Option<Match> {
-        if self.file.as_ref().is_some_and(|file| self.is_same_file(file, zoo_cfg)) {
+        if self.has_file(zoo_cfg) {
             return Some(Match::ConfigFile);
         }
 
@@ -247,7 +269,7 @@ impl RunningServer {
         if self.process.has_other_network() {
             return None;
         }
-        if self.options.is_none() {
+        if self.options.is_none() && self.file.is_none() {
             return Some(Match::Host);
         }
 

@@ -7,7 +7,8 @@ use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::ops::Range;
 
-/// The oldest minor version that can do without `oxkeeper.compatibleWith`.
+/// The oldest minor version that can share an ensemble with a server without
+/// `oxkeeper.compatibleWith`.
 const UNRESTRICTED: ZooKeeperVersion = ZooKeeperVersion::V3_8;
 
 /// A default that differs between some releases and Oxkeeper.
@@ -22,12 +23,6 @@ struct ChangedDefault {
 }
 
 const CHANGED_DEFAULTS: &[ChangedDefault] = &[
-    ChangedDefault {
-        releases: Release(3, 8, 0)..Release(3, 8, 4),
-        line: "oxkeeper.compatibleWith=3.8",
-        reason: "may misread a multi that contains create2, which few clients send",
-        is_configured: |config| config.compatible_with.is_some_and(|set| set <= UNRESTRICTED),
-    },
     ChangedDefault {
         releases: Release(3, 4, 0)..Release(3, 4, 10),
         line: "4lw.commands.whitelist=*",
@@ -57,10 +52,10 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
 /// Reports the settings that this configuration needs in order to run in an ensemble with this
 /// ZooKeeper build, or to replace it.
 pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
+    let is_required = config.ensemble.is_some() && needed_version(build.release) < UNRESTRICTED;
     match missing_option(config, build.release) {
-        Some(text) if config.ensemble.is_some() => report.fail(EXIT_UNEXPECTED_ERROR, &text),
-        // A standalone server has no ZooKeeper peers that must read its transactions, so the option
-        // matters only for a rollback.
+        Some(text) if is_required => report.fail(EXIT_UNEXPECTED_ERROR, &text),
+        // Otherwise the option matters mainly for a rollback, which an operator may not want.
         Some(text) => report.warn(&text),
         None => {}
     }
@@ -71,13 +66,24 @@ pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
 
 /// Returns a message if `oxkeeper.compatibleWith` is unset or too new for this release.
 fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
-    let needed = release.compatible_with_value().filter(|version| *version < UNRESTRICTED)?;
+    let needed = needed_version(release);
+    let consequence = match release {
+        _ if needed < UNRESTRICTED => "cannot read all of Oxkeeper's transactions and files",
+        Release(3, 8, ..4) => "may misread a multi that contains create2",
+        _ => "rejects Oxkeeper's secret session passwords",
+    };
     config.compatible_with.is_none_or(|set| set > needed).then(|| {
         format!(
-            "set oxkeeper.compatibleWith={needed}: otherwise Oxkeeper writes transactions and \
-             files that ZooKeeper {release} cannot read"
+            "set oxkeeper.compatibleWith={needed}: otherwise a rollback loses sessions, and \
+             ZooKeeper {release} {consequence}"
         )
     })
+}
+
+/// Returns the value of the option that is nearest to this release.
+fn needed_version(release: Release) -> ZooKeeperVersion {
+    let [oldest, .., newest] = ZooKeeperVersion::ALL;
+    release.compatible_with_value().unwrap_or(if release.is_too_old() { oldest } else { newest })
 }
 
 fn warnings(config: &ServerConfig, Build { release, features }: Build) -> Vec<String> {
@@ -184,8 +190,15 @@ pub(super) mod tests {
         for (lines, release, expected) in [
             ("", Release(3, 4, 6), Some("set oxkeeper.compatibleWith=3.4")),
             ("", Release(3, 7, 2), Some("set oxkeeper.compatibleWith=3.7")),
-            ("", Release(3, 8, 0), None),
-            ("", Release(3, 10, 0), None),
+            ("", Release(3, 8, 0), Some("set oxkeeper.compatibleWith=3.8")),
+            ("", Release(3, 10, 0), Some("set oxkeeper.compatibleWith=3.10")),
+            ("", Release(3, 11, 0), Some("set oxkeeper.compatibleWith=3.10")),
+            (
+                "oxkeeper.compatibleWith=3.9",
+                Release(3, 8, 0),
+                Some("set oxkeeper.compatibleWith=3.8"),
+            ),
+            ("oxkeeper.compatibleWith=3.9", Release(3, 9, 4), None),
             (
                 "oxkeeper.compatibleWith=3.6",
                 Release(3, 5, 9),
@@ -205,7 +218,7 @@ pub(super) mod tests {
             (Release(3, 4, 6), 2),
             (Release(3, 4, 14), 2),
             (Release(3, 5, 10), 0),
-            (Release(3, 8, 0), 1),
+            (Release(3, 8, 0), 0),
             (Release(3, 8, 4), 0),
             (Release(3, 9, 0), 0),
         ] {

@@ -17,6 +17,7 @@ mod first_start;
 mod local_users;
 mod manual;
 mod membership_changes;
+mod migration;
 mod network_backup;
 mod quorum_certificates;
 mod released_files;

@@ -119,6 +119,35 @@ fn lost_properties_are_named_without_their_values() {
 }
 
 #[test]
+fn without_flags_those_of_the_running_server_are_taken_and_named() {
+    let mut host = Host::new();
+    host.write_config("zoo.cfg", "");
+    let module = r#"org.apache.zookeeper.server.auth.DigestLoginModule required user_a="hunter2";"#;
+    host.write("jaas", &format!("Server {{ {module} }};"));
+    let flags = "-Djute.maxbuffer=4194304 -Djava.security.auth.login.config=jaas -Dother=hunter2 \
+                 -Dzookeeper.DigestAuthenticationProvider.superDigest=super:hunter2";
+    host.start_jvm(&format!("{flags} {QUORUM_PEER_MAIN} zoo.cfg"), ("CLASSPATH", "."));
+    let check = |first: &[&str]| {
+        let mut command = host.command(crate::binary());
+        command.args(first).arg(host.directory.path().join("zoo.cfg")).current_dir("/");
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+
+    let report = check(&["preflight"]);
+    for taken in ["working directory /", "-Djute.maxbuffer\n", "login.config=jaas\n", "-Dother\n"] {
+        assert!(report.contains(taken), "{taken}: {report}");
+    }
+    assert!(report.contains("authentication files loaded successfully"), "{report}");
+    assert!(!report.contains("hunter2") && !report.contains("lacks"), "{report}");
+
+    // These check the next start, whose flags may differ.
+    for first in [&["preflight", "-Da=b"][..], &["--preflight"], &["--preflight", "--restart"]] {
+        let report = check(first);
+        assert!(report.contains("sets jute.maxbuffer,") && !report.contains("taken"), "{report}");
+    }
+}
+
+#[test]
 fn hquorumpeer_has_the_limits_of_hbase() {
     let mut host = Host::new();
     let entries = [

@@ -149,6 +149,16 @@ pub fn all() -> impl Iterator<Item = Process> {
     })
 }
 
+/// Asks `ps` for one process, on a system where [`all`] lists none. An argument with spaces is
+/// split, and the working directory is unknown.
+pub fn from_ps(id: u32) -> Option<Process> {
+    let mut ps = std::process::Command::new("ps");
+    let output = ps.args(["-ww", "-o", "args=", "-p", &id.to_string()]).output().ok()?;
+    let line = String::from_utf8_lossy(&output.stdout);
+    let arguments = line.split_whitespace().map(Into::into).collect();
+    output.status.success().then(|| Process { id, arguments, directory: "/dev/null".into() })
+}
+
 /// The file `stat` of a process or a thread.
 pub(crate) struct Stat<'a> {
     pub name: &'a str,

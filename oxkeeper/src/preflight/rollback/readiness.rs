@@ -1,0 +1,57 @@
+//! Decides from the running servers' reports whether this server can be rolled back now.
+
+use crate::preflight::members::Responder;
+use oxkeeper_config::ZooKeeperVersion;
+use oxkeeper_monitor::health::Kind;
+
+/// Returns the text of the `rollback:` line, for a configuration that ZooKeeper `version` accepts.
+pub(crate) fn describe(version: ZooKeeperVersion, servers: &[Responder]) -> String {
+    let Some(own) = servers.iter().find(|server| server.is_own) else {
+        return "waiting for this server to serve".to_owned();
+    };
+    if own.runs_zookeeper {
+        return "ready: this server runs ZooKeeper".to_owned();
+    }
+
+    let mut of_oxkeeper = servers.iter().filter(|server| !server.runs_zookeeper);
+    let obstacle = of_oxkeeper.clone().find_map(|server| missing_option(server, version));
+    let obstacle = obstacle.or_else(|| of_oxkeeper.find_map(awaited));
+    obstacle.unwrap_or_else(|| format!("ready for ZooKeeper {version}"))
+}
+
+/// Describes a server that does not run with the option. The operator has to change that, so it is
+/// reported before anything that takes only time.
+fn missing_option(server: &Responder, version: ZooKeeperVersion) -> Option<String> {
+    let name = &server.name;
+    let Some(sessions) = server.health.as_ref().and_then(|health| health.sessions.as_ref()) else {
+        return Some(format!("waiting for {name} to serve"));
+    };
+
+    // Oxkeeper 0.9.0 reports no version.
+    let is_set = sessions.rollback.as_ref().is_some_and(|rollback| {
+        let active = rollback.version.as_deref().and_then(ZooKeeperVersion::from_release);
+        active.is_none_or(|active| active <= version)
+    });
+    (!is_set).then(|| {
+        format!(
+            "not prepared: {name} runs without oxkeeper.compatibleWith={version}. Add that to its \
+             zoo.cfg, and reload or restart it"
+        )
+    })
+}
+
+/// Describes what a server with the option has yet to do. Only this server's files matter.
+fn awaited(server: &Responder) -> Option<String> {
+    let health = server.health.as_ref()?;
+    let rollback = health.sessions.as_ref()?.rollback.as_ref()?;
+
+    if server.is_own {
+        if let Some(finding) = health.findings.iter().find(|it| it.kind == Kind::NewerData.name()) {
+            return Some(format!("waiting for readable data: {}", finding.what));
+        }
+        if !rollback.has_snapshot {
+            return Some("waiting for this server's snapshot".to_owned());
+        }
+    }
+    (!rollback.keeps_sessions).then(|| format!("waiting for sessions: {}", rollback.reason))
+}
