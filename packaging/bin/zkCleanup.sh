@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Deletes old snapshots and transaction logs: `zkCleanup.sh -n 3`.
+# Deletes old snapshots and transaction logs: `zkCleanup.sh -n 3`, or without a zoo.cfg `zkCleanup.sh DIR -n 3`.
 #
 # Linked to from elsewhere it finds its neighbours only through ZOOBINDIR; call it by its path.
 
@@ -11,6 +11,11 @@ if [ -e "$ZOOBIN/../libexec/zkEnv.sh" ]; then
   . "$ZOOBINDIR/../libexec/zkEnv.sh"
 else
   . "$ZOOBINDIR/zkEnv.sh"
+fi
+
+# Without a configuration, the arguments name the directories.
+if [ ! -e "$ZOOCFG" ] && [ -d "$1" ]; then
+  exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$@"
 fi
 
 # Only the program reads zoo.cfg. This sets dataDir and dataLogDir.

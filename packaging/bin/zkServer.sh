@@ -85,7 +85,7 @@ if [ ! -f "$ZOOCFG" ] && { [ "$1" = "start" ] || [ "$1" = "start-foreground" ]; 
   refuse_start "$1"
 fi
 
-# Only the program reads zoo.cfg. This sets dataDir, dataLogDir, formerPidDir, clientPortAddress, clientPort, isSSL and
+# Only the program reads zoo.cfg. This sets dataDir, dataLogDir, isStopping, clientPortAddress, clientPort, isSSL and
 # clientPortReport, also if the program fails.
 located="$("$OXKEEPER" locate -- "$ZOOCFG")" || refuse_start "$1"
 eval "$located"
@@ -108,16 +108,8 @@ is_alive() {
   kill -0 "$1" 2>/dev/null && ! grep -q -s '^State:[[:space:]]*Z' "/proc/$1/status"
 }
 
-# Whether a file has the id of a process that runs.
-is_running() {
-  [ -f "$1" ] && is_alive "$(cat "$1")"
-}
-
 if [ -n "$ZOOPIDFILE" ]; then
   mkdir -p "$(dirname "$ZOOPIDFILE")"
-elif [ -n "$formerPidDir" ] && [ -f "$formerPidDir/zookeeper_server.pid" ] && ! is_running "$dataDir/zookeeper_server.pid"; then
-  # Scripts that parse zoo.cfg themselves, such as Apache's, may have put the file elsewhere, and their server may still run.
-  ZOOPIDFILE="$formerPidDir/zookeeper_server.pid"
 else
   ZOOPIDFILE="$dataDir/zookeeper_server.pid"
 fi
@@ -205,27 +197,36 @@ is_written_to() {
   return 1
 }
 
-# Prints the id of the server that runs with this configuration. One that runs in the foreground, as a service does, has no file
-# with its id, and a broken zoo.cfg does not tell where that file is.
+# Sets the array `pids` to the processes of this configuration's server; it is empty if none runs. Fails if that cannot be told, with
+# the reason in `doubt`.
 find_server() {
-  local file process word last
-  if is_running "$ZOOPIDFILE"; then
-    cat "$ZOOPIDFILE"
-    return
+  local output
+  pids=() doubt=""
+  # An empty file runs as a script that succeeds.
+  if ! output="$("$OXKEEPER" locate --pid-file="$ZOOPIDFILE" -- "$ZOOCFG" 2>&1)" || [[ -z $located || $output == *[^0-9$'\n']* ]]; then
+    doubt="cannot tell whether a server runs with $ZOOCFG: ${output:-$OXKEEPER printed nothing; the binary may be broken}"
+    return 1
   fi
-  while read -r file; do
-    process="${file%/cmdline}" last=""
-    while IFS= read -r -d '' word; do last="$word"; done 2>/dev/null <"$file"
-    case "$last" in
-      /*) last="$process/root$last" ;;
-      *) last="$process/cwd/$last" ;;
-    esac
-    if [ "$last" -ef "$ZOOCFG" ]; then
-      echo "${process#/proc/}"
-      return
-    fi
-  done < <(grep -s -l -z -x -F "$ZOOMAIN" /proc/[0-9]*/cmdline)
-  return 1
+  read -r -a pids <<<"${output//$'\n'/ }"
+}
+
+# Whether a process is the foreground process of a systemd service, which may start it again. Its own ExecStop= may signal it.
+is_supervised() {
+  local parent
+  parent="$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$1/status" 2>/dev/null)"
+  [ "$(cat "$ZOOPIDFILE" 2>/dev/null)" != "$1" ] && grep -q -s -x systemd "/proc/$parent/comm" &&
+    grep -q -s -z '^INVOCATION_ID=' "/proc/$1/environ" && ! grep -q -s -z -x "INVOCATION_ID=$INVOCATION_ID" "/proc/$1/environ"
+}
+
+# Whether `start` can write the server's output.
+can_write_output() {
+  [ -w "$_ZOO_DAEMON_OUT" ] || { [ ! -e "$_ZOO_DAEMON_OUT" ] && [ -w "$ZOO_LOG_DIR" ]; }
+}
+
+refuse_restart() {
+  echo "Restarting zookeeper ... FAILED TO RESTART"
+  printf '%s\n' "$1" "The new server would not start, so the old one keeps running. To restart it anyway, run stop and then start." >&2
+  exit 1
 }
 
 STOP_TIMEOUT=120
@@ -239,9 +240,9 @@ fail_to_stop() {
 case $1 in
   start)
     echo -n "Starting zookeeper ... "
-    # A new server waits for one that is shutting down.
-    if is_running "$ZOOPIDFILE" && [ "$isStopping" != true ]; then
-      echo "already running as process $(cat "$ZOOPIDFILE")."
+    # A new server waits for one that is shutting down. In case of doubt, it finds out itself whether its directory is in use.
+    if find_server && [ "${#pids[@]}" != 0 ] && [ "$isStopping" != true ]; then
+      echo "already running as process ${pids[0]}."
       exit 1
     fi
     # Servers with several configurations share this file. Each appends to it, and only the first one empties it.
@@ -255,7 +256,7 @@ case $1 in
       fi
       sleep 0.1
     done
-    (umask o= && mkdir -p "$(dirname "$ZOOPIDFILE")")
+    mkdir -p "$(dirname "$ZOOPIDFILE")"
     if ! write_pid "$pid"; then
       echo FAILED TO WRITE PID
       exit 1
@@ -287,24 +288,35 @@ case $1 in
     ;;
   stop)
     echo -n "Stopping zookeeper ... "
-    if [ ! -f "$ZOOPIDFILE" ]; then
-      echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
+    find_server || fail_to_stop "$doubt"
+    named="$([ ! -f "$ZOOPIDFILE" ] || cat "$ZOOPIDFILE" 2>/dev/null)"
+    if [ "${#pids[@]}" = 0 ]; then
+      if [ -f "$ZOOPIDFILE" ]; then
+        echo "no zookeeper to stop ($ZOOPIDFILE is stale; no signal was sent)"
+        rm -f "$ZOOPIDFILE"
+      else
+        echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
+      fi
       exit 0
     fi
-    pid="$(cat "$ZOOPIDFILE")" || fail_to_stop "cannot read $ZOOPIDFILE"
-    # A stale file may name any process. An exiting one has no command line, so it is read first.
-    is_server=false
-    grep -q -s -a -F -e "$ZOOMAIN" -e org.apache.zookeeper.server. -e oxkeeper "/proc/$pid/cmdline" && is_server=true
-    if ! kill "$pid" && $is_server; then
-      fail_to_stop "process $pid belongs to another user"
-    fi
-    deadline=$((SECONDS + STOP_TIMEOUT))
-    while $is_server && is_alive "$pid"; do
-      [ "$SECONDS" -lt "$deadline" ] || fail_to_stop "process $pid has not exited after $STOP_TIMEOUT s; see its log"
-      sleep 0.1
+
+    for pid in "${pids[@]}"; do
+      ! is_supervised "$pid" || fail_to_stop "process $pid belongs to a service: use systemctl"
+      # A suspended process handles SIGTERM only after SIGCONT.
+      kill -TERM "$pid" 2>/dev/null && kill -CONT "$pid" 2>/dev/null
     done
+    deadline=$((SECONDS + STOP_TIMEOUT))
+    for pid in "${pids[@]}"; do
+      while is_alive "$pid"; do
+        [ "$SECONDS" -lt "$deadline" ] || fail_to_stop "process $pid has not exited after $STOP_TIMEOUT s; see its log"
+        sleep 0.1
+      done
+    done
+
+    find_server || fail_to_stop "$doubt"
+    [ "${#pids[@]}" = 0 ] || fail_to_stop "process ${pids[0]} belongs to another user, or was started meanwhile"
     # A server that was started meanwhile has its own id there.
-    [ "$(cat "$ZOOPIDFILE" 2>/dev/null)" != "$pid" ] || rm -f "$ZOOPIDFILE"
+    [ ! -f "$ZOOPIDFILE" ] || [ "$(cat "$ZOOPIDFILE" 2>/dev/null)" != "$named" ] || rm -f "$ZOOPIDFILE"
     echo STOPPED
     exit 0
     ;;
@@ -312,6 +324,11 @@ case $1 in
     exec "$OXKEEPER" org.apache.zookeeper.version.VersionInfoMain
     ;;
   restart)
+    if find_server && [ "${#pids[@]}" != 0 ]; then
+      can_write_output || refuse_restart "cannot write $_ZOO_DAEMON_OUT: set ZOO_LOG_DIR to a writable directory"
+      report="$("$OXKEEPER" --preflight --restart "${server[@]:1}" 2>&1)" || refuse_restart "$(grep -v -E '^(ok|warning) ' <<<"$report")"
+      grep -E '^warning  (set [^ ]*: )?the running server ' <<<"$report" >&2
+    fi
     shift
     # What was set here for this run is found again by the next.
     export SERVER_JVMFLAGS="$JVMFLAGS"
@@ -321,12 +338,16 @@ case $1 in
     ;;
   reload)
     echo -n "Reloading zookeeper ... "
-    if ! pid="$(find_server)"; then
-      echo "no zookeeper to reload (none runs with $ZOOCFG, or it belongs to another user)"
+    if ! find_server; then
+      echo "FAILED TO RELOAD"
+      echo "$doubt" >&2
+      exit 1
+    elif [ "${#pids[@]}" = 0 ]; then
+      echo "no zookeeper to reload (none runs with $ZOOCFG)"
       exit 4
     fi
     # The program sends the signal only to a server that says it can reload. Any other would end on it.
-    result="$("$OXKEEPER" reload --pid "$pid" 2>&1)"
+    result="$("$OXKEEPER" reload --pid "${pids[0]}" 2>&1)"
     code=$?
     if [ "$code" = 0 ] && [[ $result == Reloaded* ]]; then
       printf 'RELOADED\n%s\n' "$result"
@@ -341,7 +362,7 @@ case $1 in
     ;;
   preflight)
     code=0
-    if [ -z "$OXKEEPER_IN_UNIT" ] && { [ ! -w "$ZOO_LOG_DIR" ] || { [ -e "$_ZOO_DAEMON_OUT" ] && [ ! -w "$_ZOO_DAEMON_OUT" ]; }; }; then
+    if [ -z "$OXKEEPER_IN_UNIT" ] && { [ ! -w "$ZOO_LOG_DIR" ] || ! can_write_output; }; then
       # start-foreground does not need the file, but a migration uses start.
       level="warning"
       [ "${#members_option[@]}" = 0 ] || level="PROBLEM" code=1

@@ -208,7 +208,6 @@ if [ "$EUID" = 0 ] && [ -e /usr/share/oxkeeper/as-root.sh ]; then
   . /usr/share/oxkeeper/as-root.sh
 else
   may_source() { :; }
-  may_signal() { :; }
   check_start() { :; }
 fi
 
@@ -277,15 +276,4 @@ fi
 
 case "$script_action" in
   "zkServer.sh start" | "zkServer.sh start-foreground" | "zkServer.sh restart") check_start "$2" ;;
-  "zkServer.sh stop")
-    # zkServer.sh signals whatever the PID file names, and reports success even for another user's server, which keeps running.
-    kill() {
-      if [ "$1" = -0 ]; then
-        builtin kill "$@"
-      elif may_signal "$1" && ! builtin kill "$1" && grep -q -s -F QuorumPeerMain "/proc/$1/cmdline"; then
-        echo "FAILED TO STOP"
-        exit 1
-      fi
-    }
-    ;;
 esac

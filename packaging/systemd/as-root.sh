@@ -42,13 +42,13 @@ may_source() {
 
 # Exits if a start with the configuration $1 would write its PID file or log through a link of the service user.
 check_start() {
-  local config="${1:-$ZOOCFG}" uid file dataDir dataLogDir formerPidDir
+  local config="${1:-$ZOOCFG}" uid file dataDir dataLogDir
   uid="$("$service_user" id)"
   [ "$uid" != 0 ] || return 0
   [[ $config == */* ]] || config="$ZOOCFGDIR/$config"
   eval "$("$OXKEEPER" locate -- "$config" 2>/dev/null)"
 
-  for file in "$ZOOPIDFILE" {"$dataDir","$formerPidDir"}/zookeeper_server.pid \
+  for file in "$ZOOPIDFILE" "$dataDir"/zookeeper_server.pid \
     "$ZOO_LOG_DIR"/{"$ZOO_LOG_FILE",zookeeper_audit.log,"zookeeper-$USER-server-$HOSTNAME.out"}; do
     case "$(stat -c '%A %h %u' -- "$file" 2>/dev/null)" in
       l*" $uid") ;;
@@ -66,13 +66,4 @@ check_start() {
       break
     fi
   done
-}
-
-# Whether root may signal the process $1, whose ID is from the PID file.
-may_signal() {
-  "$service_user" is-safe "$ZOOPIDFILE" && return
-  [[ $1 =~ ^[[:space:]]*([0-9]+)[[:space:]]*$ ]] &&
-    grep -q -s -z -E '\.(QuorumPeer|ZooKeeperServer)Main$|(^|/)oxkeeper$' "/proc/${BASH_REMATCH[1]}/cmdline" && return
-  echo "oxkeeper: $ZOOPIDFILE does not name a running server; no signal was sent" >&2
-  return 1
 }

@@ -551,7 +551,7 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
 /// ZooKeeper's script, and that of Oxkeeper 0.1.0, keep the process id in a directory that has
 /// the comment in its name.
 #[test]
-fn restart_finds_a_pid_file_written_by_an_older_script() {
+fn restart_finds_a_server_whose_pid_file_is_elsewhere() {
     let directory = TemporaryDirectory::new();
     let installation = Installation::new(Subject::Oxkeeper, directory.path.join("it's ours"));
     let other = installation.home.join("other");
@@ -587,7 +587,6 @@ fn restart_finds_a_pid_file_written_by_an_older_script() {
     assert_eq!(cli("stat").code, Some(0));
     let cleaned = script("zkCleanup.sh", &["-n", "3"]);
     assert_eq!((cleaned.code, cleaned.errors.as_str()), (Some(0), ""), "{cleaned:?}");
-    assert_eq!(fs::read_dir(&former).expect("a directory").count(), 0);
 }
 
 #[test]
@@ -601,6 +600,7 @@ fn stop_waits_for_the_exit_and_counts_a_zombie_as_exited() {
     let mut command = Command::new("bash");
     command.args(["-c", slow]).arg(&finished).arg(installation.process_id_file());
     command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
+    command.arg(installation.home.join("conf/zoo.cfg"));
     let _process = ChildGuard::spawn(&mut command);
     wait_until("the PID file", || {
         fs::read_to_string(installation.process_id_file()).is_ok_and(|id| id.ends_with('\n'))
@@ -611,20 +611,131 @@ fn stop_waits_for_the_exit_and_counts_a_zombie_as_exited() {
     assert!(finished.exists() && !installation.process_id_file().exists());
 }
 
+/// Returns an installation whose server serves.
+fn started(home: PathBuf) -> Installation {
+    let installation = Installation::new(Subject::Oxkeeper, home);
+    expect(&installation, &["start"], 0, "STARTED");
+    installation.wait_until_serving();
+    installation
+}
+
+#[track_caller]
+fn expect(installation: &Installation, arguments: &[&str], code: i32, text: &str) {
+    let outcome = installation.script("zkServer.sh", arguments, &[]);
+    let has_text = outcome.output.contains(text) || outcome.errors.contains(text);
+    assert!(outcome.code == Some(code) && has_text, "{code}, {text}: {outcome:?}");
+}
+
 #[test]
-fn stop_does_not_wait_for_the_process_of_a_stale_pid_file() {
+fn a_stale_pid_file_causes_no_signal_and_blocks_no_start() {
     let directory = TemporaryDirectory::new();
+    let other_server = started(directory.path.join("other"));
+    let other_id = other_server.process_id().expect("running");
+    let mut other_program = ChildGuard::spawn(Command::new("cat").stdin(Stdio::piped()));
     let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
 
-    let mut command = Command::new("bash");
-    command.args(["-c", "trap '' TERM; echo $$ >\"$PID_FILE\"; exec sleep 600"]);
-    let _process = ChildGuard::spawn(command.env("PID_FILE", installation.process_id_file()));
-    wait_until("the PID file", || {
-        fs::read_to_string(installation.process_id_file()).is_ok_and(|id| id.ends_with('\n'))
-    });
+    for id in [other_id, other_program.id()] {
+        let make_stale = || fs::write(installation.process_id_file(), id.to_string());
+        make_stale().expect("writable");
+        expect(&installation, &["stop"], 0, "no signal was sent");
+        assert!(!installation.process_id_file().exists());
 
-    let outcome = installation.script("zkServer.sh", &["stop"], &[]);
-    assert!(outcome.code == Some(0) && !installation.process_id_file().exists(), "{outcome:?}");
+        make_stale().expect("writable");
+        expect(&installation, &["start"], 0, "STARTED");
+        make_stale().expect("writable");
+        expect(&installation, &["stop"], 0, "STOPPED");
+    }
+
+    expect(&other_server, &["status"], 0, "Mode: standalone");
+    drop(other_program.stdin.take());
+    assert!(other_program.wait_for_exit().success(), "it has got a signal");
+}
+
+#[test]
+fn stop_finds_the_server_by_its_file_or_its_data_directory() {
+    let directory = TemporaryDirectory::new();
+    type Change = fn(&Installation) -> std::io::Result<()>;
+    let changes: [(&str, Change); 4] = [
+        ("zoo.cfg", |it| fs::write(it.process_id_file(), "")),
+        ("zoo.cfg", |it| fs::write(it.home.join("conf/zoo.cfg"), "dataDir=\\u12")),
+        ("zoo.cfg", |it| fs::remove_file(it.home.join("conf/zoo.cfg"))),
+        ("copy.cfg", |it| {
+            fs::remove_file(it.process_id_file())?;
+            fs::rename(it.home.join("conf/zoo.cfg"), it.home.join("conf/copy.cfg"))
+        }),
+    ];
+
+    for (number, (file, change)) in changes.into_iter().enumerate() {
+        let installation = started(directory.path.join(number.to_string()));
+        let id = installation.process_id().expect("running");
+        change(&installation).expect("writable");
+        let outcome = installation.script("zkServer.sh", &["stop", file], &[]);
+
+        let is_running = Path::new(&format!("/proc/{id}/exe")).exists();
+        // A survivor is killed when the installation is dropped.
+        let pid = if is_running { id.to_string() } else { String::new() };
+        fs::write(installation.process_id_file(), pid).expect("writable");
+        assert!(outcome.code == Some(0) && !is_running, "{number}: {outcome:?}");
+    }
+}
+
+#[test]
+fn stop_fails_if_it_cannot_tell_whether_a_server_runs() {
+    let directory = TemporaryDirectory::new();
+    let installation = started(directory.path.join("home"));
+    let broken = installation.script("zkServer.sh", &["stop"], &[("OXKEEPER", "/bin/true")]);
+    assert!(broken.code == Some(1) && broken.errors.contains("cannot tell"), "{broken:?}");
+    expect(&installation, &["stop"], 0, "STOPPED");
+
+    // This stands for a server in another PID namespace.
+    let lock = fs::File::create(installation.home.join("data/version-2/oxkeeper.lock"));
+    let lock = lock.expect("writable");
+    lock.lock().expect("free");
+    expect(&installation, &["stop"], 1, "an unknown process is using the data directory");
+}
+
+#[test]
+fn restart_keeps_the_server_if_the_new_one_would_fail() {
+    let directory = TemporaryDirectory::new();
+    let installation = started(directory.path.join("home"));
+    let id = installation.process_id().expect("running");
+    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).expect("free");
+    let taken_port = taken.local_addr().expect("bound").port();
+
+    for (line, reason) in [
+        ("maxClientCnxns=1OO".to_owned(), "maxClientCnxns"),
+        (format!("secureClientPort={}\nssl.keyStore.location=none.pem", free_port()), "none.pem"),
+        (format!("clientPort={taken_port}"), "cannot be bound"),
+    ] {
+        installation.configure("zoo.cfg", &line);
+        expect(&installation, &["restart"], 1, reason);
+        assert_eq!(installation.process_id(), Some(id));
+        installation.wait_until_serving();
+    }
+
+    // A hung server is not asked, and can be restarted.
+    installation.configure("zoo.cfg", "");
+    Command::new("kill").args(["-STOP", &id.to_string()]).status().expect("kill");
+    let flags = [("JVMFLAGS", "-Djute.maxbuffer=2000000")];
+    assert_eq!(installation.script("zkServer.sh", &["restart"], &flags).code, Some(0));
+    installation.wait_until_gone(id);
+    expect(&installation, &["restart"], 0, "sets jute.maxbuffer, which this configuration lacks");
+}
+
+#[test]
+fn cleanup_of_a_named_directory_needs_no_configuration() {
+    let directory = TemporaryDirectory::new();
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
+    let clean = |arguments: &[&str]| installation.script("zkCleanup.sh", arguments, &[]);
+    let zoo_cfg = installation.home.join("conf/zoo.cfg");
+
+    fs::write(&zoo_cfg, "tickTime=500").expect("writable");
+    assert_eq!(clean(&["data", "-n", "3"]).code, Some(1));
+
+    fs::remove_file(&zoo_cfg).expect("written");
+    assert_eq!(clean(&["data", "-n", "3"]).code, Some(0));
+    let unnamed = clean(&["-n", "3"]);
+    assert!(unnamed.code == Some(1) && unnamed.errors.contains("zoo.cfg"), "{unnamed:?}");
 }
 
 #[test]
@@ -942,10 +1053,10 @@ fn reload_keeps_clients_connected_or_reports_its_failure() {
     reload(&[("OXKEEPER", "/bin/true")], 1, "FAILED TO RELOAD");
     assert!(client.exists("/zookeeper"));
 
-    // Like an earlier version, this process would end on the signal.
+    // The PID file is stale, and its process would exit on the signal.
     let mut other = ChildGuard::spawn(Command::new("cat").stdin(Stdio::piped()));
     fs::write(installation.home.join("other.pid"), other.id().to_string()).expect("writable");
-    reload(&[("ZOOPIDFILE", "other.pid")], 3, "cannot be reloaded");
+    reload(&[("ZOOPIDFILE", "other.pid")], 0, "RELOADED");
     drop(other.stdin.take());
     assert!(other.wait_for_exit().success(), "it has got a signal");
 }

@@ -2,9 +2,12 @@
 //! the functions of `service_user.sh`.
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::servers::subject::oxkeeper_binary;
 
 fn check(_case: &str, function: &str) {
-    super::purge::run_in_overlay(&format!("{}\n{function}", include_str!("service_user.sh")));
+    let script = include_str!("service_user.sh");
+    let binary = oxkeeper_binary();
+    super::purge::run_in_overlay(&format!("{script}\nBINARY='{}'\n{function}", binary.display()));
 }
 
 cases!(

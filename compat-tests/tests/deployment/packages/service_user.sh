@@ -106,7 +106,7 @@ unreadable_settings() {
         fails "$BIN/zkServer.sh" --config "$CONF" "$action" 2>errors
         grep 'not starting: .* cannot read /etc/default/oxkeeper' errors
     done
-    "$BIN/zkServer.sh" stop
+    "$BIN/zkServer.sh" stop 2>&1 | grep 'Stopping zookeeper'
 
     chmod 644 /etc/default/oxkeeper
     "$BIN/zkServer.sh" start-foreground
@@ -128,7 +128,7 @@ pid_and_log_files() {
     expect_secret_unchanged
 
     echo $$ | as_service tee "$ZOOPIDFILE"
-    "$BIN/zkServer.sh" stop 2>&1 | grep 'no signal was sent'
+    OXKEEPER="$BINARY" "$BIN/zkServer.sh" stop 2>&1 | grep 'no signal was sent'
 }
 
 mount -t proc proc /proc
