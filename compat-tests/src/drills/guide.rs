@@ -1,5 +1,5 @@
 //! Follows `docs/start/migrate.md` as an operator does: runs the `sh` blocks of its sections,
-//! unchanged, on the members of an ensemble. The servers are daemons of `zkServer.sh`, so
+//! with only its paths and hosts replaced. The servers are daemons of Apache's `zkServer.sh`, so
 //! [`Ensemble`] only writes their configurations.
 
 use std::ffi::OsString;
@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::manual::Page;
 
 use crate::servers::ensemble::Ensemble;
@@ -19,17 +21,18 @@ use crate::servers::tools::{Outcome, run};
 use crate::support::paths::workspace;
 
 /// Headings of the guide.
-pub const PREPARE: &str = "Prepare";
 pub const TRY_AN_OBSERVER: &str = "Try an observer";
 pub const MIGRATE: &str = "Migrate a member";
 pub const ROLL_BACK: &str = "Roll back a member";
 pub const FINISH: &str = "Finish";
 
 /// Waits until all members serve.
-pub const WAIT_FOR_MEMBERS: &str = r#"until oxkeeper status "$ENSEMBLE"; do sleep 1; done"#;
+pub const WAIT_FOR_MEMBERS: &str = r#"oxkeeper status --wait "$ENSEMBLE""#;
 
-/// Time limit of one block, as an argument of `timeout`. The guide's loops have none.
-const BLOCK_LIMIT: &str = "300s";
+const LISTED_MEMBERS: &str = "zk1:2181,zk2:2181,zk3:2181";
+
+/// Time limit of one block, as an argument of `timeout`.
+const BLOCK_LIMIT: &str = "330s";
 
 /// Returns the fenced blocks of one language in a section of the guide.
 pub fn blocks(section: &str, language: &str) -> Vec<String> {
@@ -125,15 +128,20 @@ impl Deployment {
             other => panic!("{other} has no installation"),
         };
         let deployment = Deployment::prepare(ensemble, version);
-        install_zookeeper(&deployment.directory.path.join("old/bin"), subject);
+        install_zookeeper(&deployment.directory.path.join("old/bin"), version);
         for server in ensemble.members.iter().map(|member| &member.server) {
             let flags =
                 server.options.properties.iter().map(|(key, value)| format!("-D{key}={value}"));
-            let text = format!("SERVER_JVMFLAGS='{}'\n", flags.collect::<Vec<_>>().join(" "));
-            fs::write(server.directory.join("java.env"), text).expect("java.env");
+            let text = format!(
+                "SERVER_JVMFLAGS='{}'\nCLASSPATH='{}'\nZK_SERVER_HEAP=256\nJVMFLAGS='-XX:+UseSerialGC \
+                 -XX:TieredStopAtLevel=1 -Dlog4j.configuration=log4j-old-releases.properties'\n",
+                flags.collect::<Vec<_>>().join(" "),
+                class_path(subject)
+            );
+            fs::write(server.directory.join("zookeeper-env.sh"), text).expect("writable");
         }
         for member in &deployment.members {
-            deployment.follow(member, r#""$OLD/bin/zkServer.sh" start"#);
+            deployment.follow(member, "/opt/zookeeper/bin/zkServer.sh start");
         }
         deployment.follow(&deployment.members[0], WAIT_FOR_MEMBERS);
         deployment
@@ -149,42 +157,62 @@ impl Deployment {
     /// Follows a section on each member, the leader last, and calls `between` after each.
     pub fn on_each_member(&self, section: &str, mut between: impl FnMut()) {
         for member in self.leader_last() {
-            println!("  {section}: {}", member.address);
-            for block in blocks(section, "sh") {
-                self.follow(member, &block);
-            }
+            self.follow_section(member, section);
             between();
         }
     }
 
-    /// Runs a block, which must succeed, and returns its output. If `preflight` demands settings,
-    /// they are added to zoo.cfg and the block is run once more, as the guide says.
-    pub fn follow(&self, machine: &Machine, block: &str) -> String {
-        let mut outcome = self.run(machine, block);
-        let demanded = recommended_settings(&outcome.output, "PROBLEM");
-        if !demanded.is_empty() {
-            print!("  preflight demands {demanded}");
-            machine.append("zoo.cfg", &demanded);
-            outcome = self.run(machine, block);
+    /// Runs the blocks of a section, and acts on the report of `preflight` as the guide says.
+    pub fn follow_section(&self, member: &Machine, section: &str) {
+        println!("  {section}: {}", member.address);
+        for block in blocks(section, "sh") {
+            if !block.contains(" preflight ") {
+                self.follow(member, &block);
+                continue;
+            }
+
+            if section == MIGRATE {
+                let report = self.run(member, &block).output;
+                for level in ["PROBLEM", "warning"] {
+                    member.append("zoo.cfg", &recommended_settings(&report, level));
+                }
+            }
+            self.wait_for_rollback_line(member, "ready");
         }
-        let Outcome { code, output, errors } = outcome;
+    }
+
+    /// Repeats the guide's check until its `rollback:` line begins with this text.
+    pub fn wait_for_rollback_line(&self, member: &Machine, text: &str) {
+        let check = &blocks(ROLL_BACK, "sh")[0];
+        Wait::DEFAULT.every(Duration::from_secs(1)).for_ok(text, || {
+            let report = self.run(member, check).output;
+            let last_line = report.lines().last().unwrap_or_default();
+            if last_line.starts_with(&format!("rollback: {text}")) { Ok(()) } else { Err(report) }
+        });
+    }
+
+    /// Runs a block, which must succeed, and returns its output.
+    pub fn follow(&self, machine: &Machine, block: &str) -> String {
+        let Outcome { code, output, errors } = self.run(machine, block);
         assert_eq!(code, Some(0), "on {}:\n{block}{output}{errors}", machine.address);
         output
     }
 
-    /// Runs a block with the variables that the guide has the operator set.
+    /// Runs a block on a machine. The variables stand in for an installation of its own.
     pub fn run(&self, machine: &Machine, block: &str) -> Outcome {
         let addresses: Vec<String> = self.members.iter().map(|it| it.address.to_string()).collect();
         let new = self.installation();
         let path = format!("{}/bin:{}", new.display(), std::env::var("PATH").unwrap_or_default());
+        let block = block
+            .replace("/opt/zookeeper/conf", &machine.directory.display().to_string())
+            .replace("/opt/zookeeper", &self.directory.path.join("old").display().to_string())
+            .replace("/opt/oxkeeper", &new.display().to_string())
+            .replace(LISTED_MEMBERS, &addresses.join(","));
+
         let mut command = Command::new("timeout");
         command
-            .args([BLOCK_LIMIT, "bash", "-e", "-c", block])
+            .args([BLOCK_LIMIT, "bash", "-e", "-c", &block])
             .env("ZOOCFGDIR", &machine.directory)
-            .env("ZOOPIDFILE", machine.pid_file())
-            .env("OLD", self.directory.path.join("old"))
-            .env("NEW", new)
-            .env("VERSION", self.version)
             .env("ENSEMBLE", addresses.join(","))
             .env("PATH", path)
             .envs(self.variables.iter().cloned())
@@ -203,18 +231,14 @@ impl Deployment {
     }
 }
 
-/// Maven Central has no scripts, so Debian's copy of Apache's `zkServer.sh` starts the release.
-fn install_zookeeper(bin: &Path, subject: Subject) {
+/// The releases after 3.4 get the scripts of the newest one.
+fn install_zookeeper(bin: &Path, version: &str) {
+    let release = if version == "3.4" { "3.4.14" } else { "3.10.0" };
+    let scripts = workspace().join("compat-tests/apache-scripts").join(release);
     fs::create_dir_all(bin).expect("a directory");
-    symlink("/usr/share/zookeeper/bin/zkServer.sh", bin.join("zkServer.sh")).expect("a link");
-    let text = format!(
-        "JAVA=java\nJMXDISABLE=true\nCLASSPATH='{}'\nZOOCFG=$ZOOCFGDIR/zoo.cfg\n\
-         ZOO_LOG_DIR=$ZOOCFGDIR/old-logs\nJVMFLAGS='-Xmx256m -XX:+UseSerialGC \
-         -XX:TieredStopAtLevel=1 -Dlog4j.configuration=log4j-old-releases.properties'\n\
-         . \"$ZOOCFGDIR/java.env\"\n",
-        class_path(subject)
-    );
-    fs::write(bin.join("zkEnv.sh"), text).expect("zkEnv.sh");
+    for script in ["zkServer.sh", "zkEnv.sh"] {
+        symlink(scripts.join(script), bin.join(script)).expect("a link");
+    }
 }
 
 fn install_oxkeeper(home: &Path) {

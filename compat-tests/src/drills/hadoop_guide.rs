@@ -2,7 +2,7 @@
 
 use oxkeeper_testkit::manual::Page;
 
-use crate::drills::guide::{Deployment, Machine};
+use crate::drills::guide::{Deployment, Machine, WAIT_FOR_MEMBERS};
 use crate::servers::kdc::{Kdc, REALM};
 
 /// The lines of zoo.cfg with which Hadoop sites enable Kerberos.
@@ -33,18 +33,12 @@ pub fn start_kdc(deployment: &mut Deployment) -> Kdc {
     kdc
 }
 
-/// Follows "Verify a member", and checks that its read needs authentication.
+/// Waits for all members, follows "Test Kerberos", and checks that its read needs authentication.
 pub fn verify(deployment: &Deployment, member: &Machine) {
-    let [wait, read] = blocks("Verify a member");
-    deployment.follow(member, &wait);
+    let [read] = blocks("Test Kerberos");
+    deployment.follow(member, WAIT_FOR_MEMBERS);
     let children = deployment.follow(member, &read);
     assert!(children.lines().any(|line| line == "[]"), "{children}");
     let anonymous = deployment.run(member, "oxkeeper cli -server $HOSTNAME:2181 ls /hbase/running");
     assert!(anonymous.errors.contains("Insufficient permission"), "{anonymous:?}");
-}
-
-/// Follows "Before a rollback".
-pub fn check_rollback(deployment: &Deployment, member: &Machine) {
-    let [check] = blocks("Before a rollback");
-    deployment.follow(member, &check);
 }

@@ -67,7 +67,8 @@ impl BackgroundClient {
         BackgroundClient::kazoo_below(addresses, "")
     }
 
-    fn kazoo_below(addresses: &[SocketAddr], root: &str) -> BackgroundClient {
+    /// As [`BackgroundClient::kazoo`], with this chroot.
+    pub fn kazoo_below(addresses: &[SocketAddr], root: &str) -> BackgroundClient {
         let mut command = Command::new(prepared("venv/bin/python"));
         command.arg("-B").arg(sources().join("kazoo/swap.py")).arg(hosts(addresses) + root);
         BackgroundClient::run("kazoo", command)

@@ -1,6 +1,6 @@
 //! Runs the commands of `docs/start/migrate.md` under a client's load, and checks what `preflight`
 //! and `status` report about first starts, missing settings and split brains. CI migrates from
-//! ZooKeeper 3.4.14; the arguments `--include-ignored v3_5_10` select another release.
+//! ZooKeeper 3.4.14 and 3.10.0; the arguments `--include-ignored v3_5_10` select another release.
 
 mod managers;
 
@@ -9,6 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::clients::client::Client;
+use oxkeeper_compat_tests::clients::wire::request;
 use oxkeeper_compat_tests::drills::guide;
 use oxkeeper_compat_tests::drills::guide::{Deployment, Machine};
 use oxkeeper_compat_tests::loads::background::BackgroundClient;
@@ -19,8 +20,10 @@ use oxkeeper_compat_tests::servers::subject::{
 };
 use oxkeeper_compat_tests::servers::tools::{Outcome, run_oxkeeper};
 use oxkeeper_compat_tests::support::paths::workspace;
+use oxkeeper_testkit::wait_until;
 
-const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
+/// The longest that `tickTime=2000` allows. A lock holder must outlast the restart of its server.
+const LOCK_TIMEOUT_MS: i32 = 40_000;
 
 fn try_an_observer(deployment: &Deployment) {
     let directory = TemporaryDirectory::new();
@@ -55,10 +58,15 @@ fn try_an_observer(deployment: &Deployment) {
 
 /// Checks the report on the unchanged configuration of a ZooKeeper member.
 fn check_required_settings(deployment: &Deployment) {
-    let Outcome { code, output, .. } = deployment.run(&deployment.members[0], PREFLIGHT);
-    let problem = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", deployment.version);
+    let check = &guide::blocks(guide::MIGRATE, "sh")[0];
+    let Outcome { code, output, .. } = deployment.run(&deployment.members[0], check);
     let is_needed = !matches!(deployment.version, "3.8" | "3.9" | "3.10");
-    assert_eq!((code, output.contains(&problem)), (Some(is_needed.into()), is_needed), "{output}");
+    let level = if is_needed { "PROBLEM" } else { "warning" };
+    let demand = format!("{level}  set oxkeeper.compatibleWith={}: ", deployment.version);
+    assert!(code == Some(is_needed.into()) && output.contains(&demand), "{output}");
+    assert!(output.contains("): -Dzookeeper.log.dir=/"), "{output}");
+    assert!(output.contains("\nrollback: not prepared"), "{output}");
+
     let is_3_4 = deployment.version == "3.4";
     assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
     let agreement = if is_3_4 { "the same id, ports and role" } else { "the same members" };
@@ -66,10 +74,8 @@ fn check_required_settings(deployment: &Deployment) {
     assert!(output.contains("this server can be stopped"), "{output}");
 }
 
-/// Follows the optional step of "Finish" on a member whose AdminServer is disabled.
-fn enable_the_admin_server(deployment: &Deployment) {
-    let member = &deployment.members[0];
-    deployment.follow(member, &guide::blocks(guide::FINISH, "sh")[1]);
+/// Checks the AdminServer of a member that has got the options in "Finish".
+fn check_the_admin_server(deployment: &Deployment, member: &Machine) {
     let curl = |arguments: &str| {
         deployment.follow(member, &format!("curl -sS http://$HOSTNAME:9393/{arguments}"))
     };
@@ -93,19 +99,68 @@ fn follow_the_guide(name: &str, subject: Subject) {
     }
     let mut kazoo = BackgroundClient::kazoo(&ensemble.addresses());
     kazoo.wait_for(5, "the start");
-    deployment.follow(&deployment.members[0], &guide::blocks(guide::PREPARE, "sh")[0]);
     check_required_settings(&deployment);
     try_an_observer(&deployment);
+    let mut locks = hold_locks(&ensemble);
+
+    // There and back in a mixed ensemble, and then all the way.
+    let first = deployment.leader_last()[0];
+    deployment.follow_section(first, guide::MIGRATE);
+    deployment.follow_section(first, guide::ROLL_BACK);
+    deployment.assert_versions(deployment.version);
     deployment.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
     deployment.assert_versions("oxkeeper");
-    enable_the_admin_server(&deployment);
-    // The releases to which a rollback is possible without the option.
-    if matches!(subject, Subject::Java39 | Subject::Java310) {
-        deployment.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's reload"));
-    }
+    deployment.follow(first, "grep 'binding to port' logs/*.log && ! grep -q INFO logs/*.out");
+    assert_locks_are_held(&mut locks);
+
+    first.append("zoo.cfg", &guide::blocks(guide::FINISH, "properties")[0]);
+    deployment.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's restart"));
+    check_the_admin_server(&deployment, first);
+    deployment.wait_for_rollback_line(first, "not prepared");
+
+    // This session has a secret password, and 3.4 cannot read this transaction.
+    wait_until("protected sessions", || {
+        status(&ensemble.addresses()).output.contains("sessions: protected")
+    });
+    let protected = BackgroundClient::kazoo_below(&ensemble.addresses(), "/protected");
+    Client::connect(first.address).call_ok(&request::create2("/newer", ""));
+    set_the_option_late(&deployment);
     deployment.on_each_member(guide::ROLL_BACK, || kazoo.wait_for(5, "a member's rollback"));
     deployment.assert_versions(deployment.version);
+    assert_locks_are_held(&mut locks);
+    assert_eq!(protected.end().violations("the protected session"), [""; 0]);
     assert_session_and_writes_survived(kazoo, &ensemble);
+}
+
+fn set_the_option_late(deployment: &Deployment) {
+    let members = deployment.leader_last();
+    for (index, member) in members.iter().enumerate() {
+        member.append("zoo.cfg", &format!("oxkeeper.compatibleWith={}\n", deployment.version));
+        deployment.wait_for_rollback_line(member, "not prepared");
+        deployment.follow(member, "oxkeeper reload --pid-file data/zookeeper_server.pid");
+        deployment.follow(member, guide::WAIT_FOR_MEMBERS);
+
+        // The leader still lacks the option, so the followers' new logs get this transaction too.
+        if index == 1 {
+            Client::connect(members[2].address).call_ok(&request::create2("/late", ""));
+        }
+    }
+}
+
+/// Holds a lock through each member, with a contender behind it.
+fn hold_locks(ensemble: &Ensemble) -> BackgroundClient {
+    let addresses = ensemble.addresses();
+    BackgroundClient::kazoo_locks(LOCK_TIMEOUT_MS, &addresses, &addresses)
+}
+
+fn assert_locks_are_held(locks: &mut BackgroundClient) {
+    let lines = locks.wait_until("all holders are connected", |lines| {
+        (0..3).all(|number| {
+            let last = lines.iter().rfind(|line| line.contains(&format!(" {number} ")));
+            last.is_some_and(|line| line.ends_with("acquired"))
+        })
+    });
+    assert!(!lines.iter().any(|line| line.contains("contender")), "{lines:#?}");
 }
 
 fn assert_session_and_writes_survived(kazoo: BackgroundClient, ensemble: &Ensemble) {
@@ -134,7 +189,6 @@ cases!(
         v3_7_2(Subject::Old(OldRelease::V3_7_2)),
         #[ignore = "part of the release check"]
         v3_9_6(Subject::Java39),
-        #[ignore = "part of the release check"]
         v3_10_0(Subject::Java310),
     ]
 );

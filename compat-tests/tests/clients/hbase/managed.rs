@@ -20,7 +20,7 @@ const QUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
 #[test]
 #[ignore = "needs HBase: cargo xtask real hbase-managed"]
 fn hquorumpeer_is_replaced_and_restored_under_a_running_hbase() {
-    let [unmanage, example, java_env, jaas, preflight, switch, switch_back, manage] =
+    let [_variables, unmanage, example, java_env, jaas, preflight, switch, switch_back, manage] =
         blocks("HBase-managed ZooKeeper");
     // It provides only addresses and directories.
     let ensemble = Ensemble::new("managed by HBase", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
@@ -52,7 +52,7 @@ fn hquorumpeer_is_replaced_and_restored_under_a_running_hbase() {
             deployment.assert_versions("oxkeeper");
         } else {
             for member in deployment.leader_last() {
-                hadoop_guide::check_rollback(&deployment, member);
+                deployment.wait_for_rollback_line(member, "ready");
                 deployment.follow(member, &switch_back);
                 verify(member);
             }

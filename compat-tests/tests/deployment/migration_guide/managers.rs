@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use oxkeeper_compat_tests::drills::guide::{
-    Deployment, Machine, WAIT_FOR_MEMBERS, recommended_settings,
+    self, Deployment, Machine, WAIT_FOR_MEMBERS, recommended_settings,
 };
 use oxkeeper_compat_tests::drills::hadoop_guide::{self, KERBEROS_OPTIONS, blocks};
 use oxkeeper_compat_tests::loads::background::BackgroundClient;
@@ -22,8 +22,6 @@ const CREATE_HBASE_ZNODES: &str = "oxkeeper cli -server $ENSEMBLE create /hbase
 
 /// The blocks of a procedure.
 struct Procedure {
-    preflight: String,
-    options: String,
     java_home: String,
     /// The manager's file that gets `java_home`.
     java_home_file: &'static str,
@@ -33,19 +31,19 @@ struct Procedure {
 #[test]
 #[ignore = "part of the release check"]
 fn ambari_and_bigtop_procedure_migrates_and_rolls_back() {
-    let [preflight, options, java_home, restart] = blocks("Ambari and Bigtop");
+    let [java_home, restart] = blocks("Ambari and Bigtop");
     let java_home_file = "manager/zookeeper-env.sh";
-    let procedure = Procedure { preflight, options, java_home, java_home_file, restart };
+    let procedure = Procedure { java_home, java_home_file, restart };
     follow(&procedure, OldRelease::V3_5_10);
 }
 
 #[test]
 #[ignore = "part of the release check"]
 fn cdh_procedure_migrates_and_rolls_back() {
-    let [preflight, options, java_home] = blocks("CDH");
+    let [java_home] = blocks("CDH");
     let java_home_file = "manager/environment";
     let restart = RESTART.to_owned();
-    let procedure = Procedure { preflight, options, java_home, java_home_file, restart };
+    let procedure = Procedure { java_home, java_home_file, restart };
     follow(&procedure, OldRelease::V3_4_5);
 }
 
@@ -72,8 +70,7 @@ fn follow(procedure: &Procedure, release: OldRelease) {
     let java_home = procedure.java_home.replace("/opt/oxkeeper", &installation);
     for member in &deployment.members {
         hadoop_guide::verify(&deployment, member);
-        member.append("manager/zoo.cfg", &procedure.options);
-        member.append("manager/zoo.cfg", &preflight(&deployment, member, &procedure.preflight));
+        member.append("manager/zoo.cfg", &preflight(&deployment, member));
         member.append(procedure.java_home_file, &java_home);
     }
     for member in deployment.leader_last() {
@@ -82,12 +79,10 @@ fn follow(procedure: &Procedure, release: OldRelease) {
     // A later restart must not undo the migration.
     restart(&deployment.members[0]);
     deployment.assert_versions("oxkeeper");
-    if java_home.contains("ROLLINGFILE") {
-        deployment.follow(&deployment.members[0], "grep 'binding to port' logs/*.log");
-    }
+    deployment.follow(&deployment.members[0], "grep 'binding to port' logs/*.log");
 
     for member in deployment.leader_last() {
-        hadoop_guide::check_rollback(&deployment, member);
+        deployment.wait_for_rollback_line(member, "ready");
         let file = member.directory.join(procedure.java_home_file);
         fs::write(&file, fs::read_to_string(&file).unwrap().replace(&java_home, "")).unwrap();
         restart(member);
@@ -97,8 +92,8 @@ fn follow(procedure: &Procedure, release: OldRelease) {
 }
 
 /// Returns the settings that preflight asks for. It must find no other problem.
-fn preflight(deployment: &Deployment, member: &Machine, block: &str) -> String {
-    let report = deployment.run(member, block).output;
+fn preflight(deployment: &Deployment, member: &Machine) -> String {
+    let report = deployment.run(member, &guide::blocks(guide::MIGRATE, "sh")[0]).output;
     println!("{report}");
     assert!(report.contains("this server can be stopped"));
     assert_eq!(report.matches("PROBLEM").count(), report.matches("PROBLEM  set ").count());

@@ -6,9 +6,9 @@ use super::quick;
 use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{
-    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, GO, HELM, JAVA, JAVA_3_4, JAVA_CLIENTS,
-    KAZOO, KDC, KILL, LOGIN_PROXY, NETWORK, NODE, PACKAGING, PORCUPINE, PROMETHEUS, Prerequisite,
-    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
+    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, GO, HELM, JAVA, JAVA_3_4, JAVA_3_10,
+    JAVA_CLIENTS, KAZOO, KDC, KILL, LOGIN_PROXY, NETWORK, NODE, PACKAGING, PORCUPINE, PROMETHEUS,
+    Prerequisite, RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
 };
 
 pub(super) const PACKAGE: &str = "oxkeeper-compat-tests";
@@ -75,7 +75,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("clients::third_party", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
     ("deployment::containers", &[&NETWORK, &PROMETHEUS, &TLS_TOOLS], &[]),
     ("deployment::kubernetes", &[], &[]),
-    ("deployment::migration_guide", &[&JAVA_3_4, &KAZOO, &TLS_TOOLS], &[Background]),
+    ("deployment::migration_guide", &[&JAVA_3_4, &JAVA_3_10, &KAZOO, &TLS_TOOLS], &[Background]),
     ("deployment::old_versions", &[&JAVA_3_4, &PORCUPINE], &[Sequential, Background]),
     ("deployment::packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Background, CLibrary]),
     ("deployment::process", &[&JAVA], &[]),

@@ -248,7 +248,7 @@ pub(super) fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
         "clients::third_party" | "protocol::multi_read_limits" => vec![&JAVA_3_10],
         "security::line_ports" => vec![&JAVA_3_10],
         // The sources of the C client include Apache's scripts.
-        "deployment::migration_guide" => vec![&OLD_JAVA, &JAVA_3_10, &KDC, &SECURE_C_CLIENT],
+        "deployment::migration_guide" => vec![&OLD_JAVA, &KDC, &SECURE_C_CLIENT],
         "deployment::old_versions" => vec![&OLD_JAVA, &KDC],
         "deployment::rollback_check" => vec![&OLD_JAVA, &JAVA_3_10],
         CONTAINERS => vec![&HELM],
