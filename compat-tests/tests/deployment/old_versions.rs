@@ -367,7 +367,8 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
     set_compatible_with(&mut server, old);
     reload(&server);
     server.wait_until("the snapshot for a rollback", || {
-        four_letter(server.address(), b"hlth").is_ok_and(|it| it.contains(r#""has_snapshot":true"#))
+        four_letter(server.address(), b"hlth")
+            .is_ok_and(|it| it.contains(r#""has_snapshot" : true"#))
     });
     write_with_3_4_requests(server.address(), "/classic");
     write_create2(server.address(), "/after");

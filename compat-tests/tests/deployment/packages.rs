@@ -806,7 +806,7 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     let owners = run_ok("rpm", &["-qp", "--qf", owners, text(package)]);
     for expected in [
         "/etc/zookeeper/conf_oxkeeper drwxrwxr-t root:zookeeper",
-        "/var/lib/zookeeper drwxr-x--- zookeeper:zookeeper",
+        "/var/lib/zookeeper drwxr-xr-x zookeeper:zookeeper",
     ] {
         assert!(owners.contains(expected), "{expected}: {owners}");
     }

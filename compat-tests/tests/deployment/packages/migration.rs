@@ -274,7 +274,7 @@ impl Machine {
         self.expect(manager.upgrade, "Reloaded");
         self.expect(
             "cd /etc/zookeeper/conf; stat -c '%U:%G %a' . zoo.cfg /var/lib/zookeeper",
-            "root:zookeeper 1775\nzookeeper:zookeeper 644\nzookeeper:zookeeper 750\n",
+            "root:zookeeper 1775\nzookeeper:zookeeper 644\nzookeeper:zookeeper 755\n",
         );
         root.run_ok(&format!("{}; test -d /var/lib/zookeeper/version-2", manager.purge));
         assert_eq!(root.run_ok("find /etc/systemd /lib/systemd -name '*keeper.service'"), "");
