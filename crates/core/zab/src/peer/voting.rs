@@ -156,7 +156,9 @@ impl Peer {
                 }
                 ElectionOutput::Elected { leader, .. } => self.begin_role(now_ms, leader),
                 ElectionOutput::VoterLooking { from } => self.handle_looking_voter(now_ms, from),
-                ElectionOutput::NewerConfig { config, .. } => self.adopt_config(now_ms, config),
+                ElectionOutput::NewerConfig { from, config } => {
+                    self.adopt_config(now_ms, from, config)
+                }
             }
         }
     }
@@ -174,8 +176,11 @@ impl Peer {
     }
 
     /// Adopts a later configuration from a vote, unless this server has a role.
-    fn adopt_config(&mut self, now_ms: u64, config: Config) {
-        if matches!(self.state, State::Leading(_) | State::Following(_)) {
+    fn adopt_config(&mut self, now_ms: u64, from: Sid, config: Config) {
+        // A server that a rebuild has omitted still has the old list, with a higher version.
+        let is_omitted =
+            self.shared.restore.is_some() && !self.shared.config.members.contains_key(&from);
+        if is_omitted || matches!(self.state, State::Leading(_) | State::Following(_)) {
             return;
         }
 
