@@ -51,7 +51,8 @@ pub fn discard(disk: &DiskRef, directories: &Directories, remains: Remains) -> i
     let is_continued = record.is_discarded && current <= record.current;
     let has_record = !is_continued && disk.exists(&directory.join(EPOCH_RECORD))?;
     let files = Files::list(disk, directories)?;
-    let aside = Aside { disk, directory, label: files.label(is_continued), has_record };
+    let label = files.label(is_continued || (current == 0 && files.snapshots.is_empty()));
+    let aside = Aside { disk, directory, label, has_record };
     for path in &files.disposable {
         disk.remove(path)?;
     }
@@ -161,7 +162,13 @@ impl Files {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             self.aside.contains(&aside_name(&name, &previous))
         });
-        if is_continued && free > 1 && !collides { previous } else { label(free) }
+        // On a full disk, an interrupted run has left no record. It sets `currentEpoch` aside last.
+        let is_unfinished = !self.aside.contains(&aside_name(CURRENT_EPOCH, &previous));
+        if (is_continued || is_unfinished) && free > 1 && !collides {
+            previous
+        } else {
+            label(free)
+        }
     }
 }
 

@@ -59,6 +59,19 @@ fn a_discard_keeps_the_promise_and_leaves_a_gap_however_full_the_disk_is() {
 }
 
 #[test]
+fn a_run_that_continues_one_without_a_record_keeps_its_label() {
+    let disk = member();
+    let directory = directories().snapshots();
+    let aside = "oxkeeper.aside.snapshot.0.discarded-1";
+    disk.rename(&directory.join("snapshot.0"), &directory.join(aside)).unwrap();
+
+    for _ in 0..2 {
+        disk.set_capacity(Some(disk.used_bytes()));
+        assert_eq!(discard(&shared(&disk), &directories(), Remains::Gap).unwrap(), "discarded-1");
+    }
+}
+
+#[test]
 fn the_gap_outlasts_an_empty_snapshot_and_ends_with_a_synchronisation() {
     let disk = member();
     discard(&shared(&disk), &directories(), Remains::Gap).unwrap();
