@@ -20,7 +20,7 @@ mod logs;
 mod restorable;
 mod retention;
 mod snapshots;
-mod source;
+pub(crate) mod source;
 mod tail;
 mod target;
 

@@ -20,6 +20,7 @@ pub use survivor::Survivor;
 pub use target::{AllowedContent, has_data, owner_warning, write};
 
 use crate::access::Readers;
+use crate::backup::source::snapshots_without_logs;
 use crate::walk::{commit_warning, files_of, walk};
 use crate::{Calendar, Failure, OnProgress, earlier, purge};
 use oxkeeper_kernel::files::directory_of;
@@ -283,7 +284,10 @@ pub fn build_with_progress(
         Point::End | Point::Time(_) => None,
     };
 
-    if files.logs.is_empty() && files.snapshots.len() > 1 && from.data == from.log {
+    // ZooKeeper's first snapshot is empty, and may be its only one for a long time.
+    let is_empty = files.snapshots.iter().all(|file| file.zxid == Zxid::ZERO);
+    if from.data == from.log && snapshots_without_logs(&files.disk, from)? > usize::from(!is_empty)
+    {
         notes.push(format!(
             "No transaction log found in {}: if it has a separate dataLogDir, pass that with \
              --from-log-dir",
@@ -318,18 +322,28 @@ fn check_source(from: &Directories, point: Point) -> Result<(), Failure> {
     let disk = RealDisk::shared();
     let checked = LogDirectory::new(&disk, from).check();
     let mismatch = checked.map_err(|error| Failure::of_file(&from.logs(), &error))?;
-    let (Some(mismatch), Point::End | Point::Time(_)) = (mismatch, point) else { return Ok(()) };
+    if matches!(point, Point::Zxid(_)) {
+        return Ok(());
+    }
+
+    const ADVICE: &str =
+        "Check that the dataLogDir volume is mounted, and pass it with --from-log-dir";
+    let problem = match mismatch {
+        Some(old @ Mismatch::Old { .. }) => format!("{old} Choose the state with --to-zxid"),
+        Some(missing) => format!("{missing} {ADVICE}"),
+        // ZooKeeper keeps no record of its dataLogDir.
+        None if Survivor::read(from).is_some_and(|survivor| survivor.is_of_zookeeper())
+            && snapshots_without_logs(&disk, from)? > 0 =>
+        {
+            format!("{} has no transaction log of this member. {ADVICE}", from.logs().display())
+        }
+        None => return Ok(()),
+    };
+
     let snapshots = purge::list(&disk, &from.snapshots(), names::snapshot_zxid)?;
     let Some((newest, _)) = snapshots.last() else { return Ok(()) };
-
-    let advice = match mismatch {
-        Mismatch::Old { .. } => "Choose the state with --to-zxid",
-        Mismatch::Missing { .. } | Mismatch::Empty { .. } => {
-            "Check that the dataLogDir volume is mounted, and pass it with --from-log-dir"
-        }
-    };
     Err(Failure::unexpected(format!(
-        "{mismatch} {advice}; --to-zxid {newest} restores the newest snapshot without logs"
+        "{problem}; --to-zxid {newest} restores the newest snapshot without logs"
     )))
 }
 

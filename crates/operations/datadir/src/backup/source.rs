@@ -64,7 +64,7 @@ pub(super) fn check_log_directory(
 
 /// Returns the number of snapshots of a source that has no transaction log. Returns 0 if it has or
 /// has lost a log, or if it records its log directory, which [`check_log_directory`] checks.
-pub(super) fn snapshots_without_logs(
+pub(crate) fn snapshots_without_logs(
     disk: &DiskRef,
     source: &Directories,
 ) -> Result<usize, Failure> {
@@ -91,7 +91,12 @@ pub(super) fn snapshots_without_logs(
     }
 
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
-    Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
+    let mut snapshots: BTreeSet<Zxid> = snapshots.collect();
+    // A restored standalone server begins its epoch with a snapshot, to which no log leads.
+    if snapshots.len() > 1 && snapshots.last().is_some_and(|zxid| zxid.counter() == 0) {
+        snapshots.pop_last();
+    }
+    Ok(snapshots.len())
 }
 
 /// Returns whether a source has no data, and has not served like that: it is wiped, or a member

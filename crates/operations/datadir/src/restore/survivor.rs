@@ -29,6 +29,11 @@ impl Survivor {
         epochs.accepted.or(epochs.current).map(|_| Self { epochs, record })
     }
 
+    /// Returns whether only ZooKeeper has written the epoch files.
+    pub(super) fn is_of_zookeeper(&self) -> bool {
+        self.record.is_none()
+    }
+
     /// Returns a note if the member had a digest mismatch that no later digest has cleared.
     pub fn mismatch_note(&self) -> Option<String> {
         let mismatch = self.record.as_ref()?.mismatch.filter(|range| range.end.is_none())?;
