@@ -3,6 +3,7 @@
 use super::actions::path;
 use super::backup::print_notes;
 use crate::common::locate::directories_of;
+use crate::preflight::identify;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::MemberLists;
@@ -18,6 +19,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let directories = directories_of(file)?;
     let lists =
         MemberLists::read(file, &directories.data).map_err(|it| Failure::usage(it.message))?;
+    identify::check_is_stopped(file)?;
     let remains = choose_remains(&lists, &directories)?;
 
     let mut notes = Vec::new();
@@ -56,9 +58,15 @@ fn choose_remains(lists: &MemberLists, directories: &Directories) -> Result<Rema
         return Err(Failure::unexpected(format!("{} is missing or invalid", path.display())));
     };
     if lists.active.quorum().is_reached(|sid| sid == me) {
-        return Err(Failure::unexpected(format!(
-            "This server is the only voter, or a quorum by itself, {ADVICE}"
-        )));
+        let problem = "is the only voter, or a quorum by itself";
+        return Err(Failure::unexpected(match lists.active.is_same(&lists.listed) {
+            true => format!("This server {problem}, {ADVICE}"),
+            false => format!(
+                "By its membership record {}, this server {problem}, {ADVICE}. If it has split \
+                 from an ensemble that has the right data, move its version-2 directories aside",
+                names::MEMBERS
+            ),
+        }));
     }
 
     let mut configs = [&lists.active].into_iter().chain(&lists.pending);

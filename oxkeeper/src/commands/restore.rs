@@ -6,6 +6,7 @@ use super::actions::{directories, path, text, zxid};
 use super::backup::{print_notes, server_directories};
 use crate::common::calendar::LocalZone;
 use crate::common::point_in_time;
+use crate::preflight::identify;
 use clap::ArgMatches;
 use members::Members;
 use oxkeeper_base::failure::Failure;
@@ -24,6 +25,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
         return Ok(0);
     }
 
+    path(matches, "config").map_or(Ok(()), identify::check_is_stopped)?;
     let members = match (path(matches, "config"), &target) {
         (Some(file), Some(to)) => Some(Members::check(file, to, matches.get_flag("new-members"))?),
         _ => None,

@@ -169,6 +169,12 @@ fn a_standalone_server_bumps_its_epoch_unless_the_operator_has_decided() {
         run(&ensemble, 1, &format!("{RESTORE}{option}"), 0, "will run standalone");
         for path in ["/first", "/second"] {
             ensemble.spawn(1);
+            ensemble.expect(1, "srvr", "Mode: standalone");
+            let backup = tempfile::tempdir().unwrap();
+            let command =
+                format!("backup --config zoo.cfg --once --to {}", backup.path().display());
+            run(&ensemble, 1, &command, 0, "");
+
             ensemble.create(1, path);
             assert!(epochs.contains(&zxid_of(&ensemble, 1).epoch()), "{option}");
             wait_until_marker_is_removed(&ensemble, 1);
@@ -194,6 +200,39 @@ fn another_state_or_other_voters_are_refused_before_anything_is_written() {
     ensemble.configure(2, 1, "");
     run(&ensemble, 2, RESTORE, 2, "no line server.2");
     assert_eq!(file(&ensemble, 2, "oxkeeper.restored"), None);
+}
+
+#[test]
+fn a_zookeeper_survivor_without_its_logs_is_refused() {
+    let ensemble = stopped(3, "");
+    let (data, logs) =
+        (ensemble.home(1).join("version-2"), ensemble.home(1).join("logs/version-2"));
+    fs::create_dir_all(&logs).unwrap();
+    fs::rename(data.join("log.100000001"), logs.join("log.100000001")).unwrap();
+    fs::remove_file(data.join("oxkeeper.epochs")).unwrap();
+    copy_to_source(&ensemble, 1);
+
+    run(&ensemble, 1, RESTORE, 1, "pass it with --from-log-dir");
+    run(&ensemble, 1, &format!("{RESTORE} --from-log-dir ../source/logs"), 0, "zxid 0x1000");
+}
+
+#[test]
+fn an_omitted_server_does_not_bring_back_the_old_list() {
+    const OPTIONS: &str = "reconfigEnabled=true\nstandaloneEnabled=false";
+    let mut ensemble = stopped(3, OPTIONS);
+    copy_to_source(&ensemble, 1);
+    for id in [1, 2] {
+        ensemble.configure(id, 2, OPTIONS);
+    }
+    rebuild(&ensemble, &[1, 2], " --new-members");
+
+    start(&mut ensemble, &[3, 1]);
+    ensemble.expect(1, "srvr", "not currently serving");
+    ensemble.spawn(2);
+    for id in [1, 2] {
+        assert!(has(&ensemble, id, "/kept"));
+        assert!(!ensemble.expect(id, "conf", "server.2=").contains("server.3="));
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@
 use super::{Match, RunningServer};
 use crate::common::locate::directories_of;
 use crate::preflight::data_files;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_java_text::bounded;
 use oxkeeper_kernel::process::{self, Process};
@@ -66,6 +67,18 @@ pub(crate) fn servers(zoo_cfg: &Path, pid_file: &Path) -> Result<Vec<u32>, Strin
         return Err("an unknown process is using the data directory".to_owned());
     }
     Ok(own)
+}
+
+/// Refuses a configuration whose server is known to run. The directory's lock does not show a
+/// ZooKeeper server that has no log open.
+pub(crate) fn check_is_stopped(zoo_cfg: &Path) -> Result<(), Failure> {
+    match servers(zoo_cfg, Path::new("")).unwrap_or_default().first() {
+        None => Ok(()),
+        Some(id) => Err(Failure::unexpected(format!(
+            "{} is in use by a running server, process {id}: stop it first",
+            zoo_cfg.display()
+        ))),
+    }
 }
 
 fn judge(
