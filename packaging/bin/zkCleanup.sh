@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Deletes old snapshots and transaction logs: `zkCleanup.sh -n 3`, or without a zoo.cfg `zkCleanup.sh DIR -n 3`.
+# Deletes old snapshots and transaction logs: `zkCleanup.sh -n 3`, or in another directory `zkCleanup.sh DIR -n 3`.
 #
 # Linked to from elsewhere it finds its neighbours only through ZOOBINDIR; call it by its path.
 
@@ -13,14 +13,17 @@ else
   . "$ZOOBINDIR/zkEnv.sh"
 fi
 
-# Without a configuration, the arguments name the directories.
-if [ ! -e "$ZOOCFG" ] && [ -d "$1" ]; then
-  exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$@"
+# Only the program reads zoo.cfg. This sets dataDir and dataLogDir.
+dataDir=""
+if [ -e "$ZOOCFG" ] || [ ! -d "$1" ]; then
+  located="$("$OXKEEPER" locate -- "$ZOOCFG")" || exit 1
+  eval "$located"
 fi
 
-# Only the program reads zoo.cfg. This sets dataDir and dataLogDir.
-located="$("$OXKEEPER" locate -- "$ZOOCFG")" || exit 1
-eval "$located"
+# The snapshots of another server must not decide about the logs of the configured one.
+if [ -d "$1" ] && [ ! "$1" -ef "$dataDir" ]; then
+  exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$@"
+fi
 
 if [ -z "$dataLogDir" ]; then
   exec "$OXKEEPER" org.apache.zookeeper.server.PurgeTxnLog "$dataDir" $*

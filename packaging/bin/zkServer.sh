@@ -91,7 +91,7 @@ located="$("$OXKEEPER" locate -- "$ZOOCFG")" || refuse_start "$1"
 eval "$located"
 
 ZOO_DATADIR_AUTOCREATE=""
-if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
+if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ] && [ "$1" != stop ]; then
   if [ ! -d "$dataDir/version-2" ]; then
     echo "ZooKeeper data directory is missing at $dataDir fix the path or run initialize"
     exit 1
@@ -225,7 +225,7 @@ can_write_output() {
 
 refuse_restart() {
   echo "Restarting zookeeper ... FAILED TO RESTART"
-  printf '%s\n' "$1" "The new server would not start, so the old one keeps running. To restart it anyway, run stop and then start." >&2
+  printf '%s\n' "$1" "The new server would not start or lack the data, so the old one keeps running. To restart it anyway, run stop and then start." >&2
   exit 1
 }
 

@@ -634,6 +634,8 @@ fn a_stale_pid_file_causes_no_signal_and_blocks_no_start() {
     let mut other_program = ChildGuard::spawn(Command::new("cat").stdin(Stdio::piped()));
     let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
 
+    let (config, renamed) = (other_server.home.join("conf"), other_server.home.join("renamed"));
+    fs::rename(&config, &renamed).expect("writable");
     for id in [other_id, other_program.id()] {
         let make_stale = || fs::write(installation.process_id_file(), id.to_string());
         make_stale().expect("writable");
@@ -646,6 +648,7 @@ fn a_stale_pid_file_causes_no_signal_and_blocks_no_start() {
         expect(&installation, &["stop"], 0, "STOPPED");
     }
 
+    fs::rename(&renamed, &config).expect("writable");
     expect(&other_server, &["status"], 0, "Mode: standalone");
     drop(other_program.stdin.take());
     assert!(other_program.wait_for_exit().success(), "it has got a signal");
@@ -669,7 +672,11 @@ fn stop_finds_the_server_by_its_file_or_its_data_directory() {
         let installation = started(directory.path.join(number.to_string()));
         let id = installation.process_id().expect("running");
         change(&installation).expect("writable");
-        let outcome = installation.script("zkServer.sh", &["stop", file], &[]);
+        let outcome = installation.script(
+            "zkServer.sh",
+            &["stop", file],
+            &[("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")],
+        );
 
         let is_running = Path::new(&format!("/proc/{id}/exe")).exists();
         // A survivor is killed when the installation is dropped.
@@ -706,6 +713,7 @@ fn restart_keeps_the_server_if_the_new_one_would_fail() {
         ("maxClientCnxns=1OO".to_owned(), "maxClientCnxns"),
         (format!("secureClientPort={}\nssl.keyStore.location=none.pem", free_port()), "none.pem"),
         (format!("clientPort={taken_port}"), "cannot be bound"),
+        (format!("dataDir={}/dta", installation.home.display()), "has its data in"),
     ] {
         installation.configure("zoo.cfg", &line);
         expect(&installation, &["restart"], 1, reason);
@@ -736,6 +744,25 @@ fn cleanup_of_a_named_directory_needs_no_configuration() {
     assert_eq!(clean(&["data", "-n", "3"]).code, Some(0));
     let unnamed = clean(&["-n", "3"]);
     assert!(unnamed.code == Some(1) && unnamed.errors.contains("zoo.cfg"), "{unnamed:?}");
+}
+
+#[test]
+fn cleanup_of_another_directory_keeps_the_configured_logs() {
+    let directory = TemporaryDirectory::new();
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("home"));
+    let own = installation.home.join("data/version-2");
+    let other = installation.home.join("other/version-2");
+    for directory in [&own, &other] {
+        fs::create_dir_all(directory).expect("writable");
+    }
+    for zxid in 1..=5 {
+        fs::write(own.join(format!("log.{zxid}")), "").expect("writable");
+    }
+
+    let outcome = installation.script("zkCleanup.sh", &["other", "3"], &[]);
+    assert_ne!(outcome.code, Some(0), "this form takes the logs from zoo.cfg: {outcome:?}");
+    assert_eq!(installation.script("zkCleanup.sh", &["other", "-n", "3"], &[]).code, Some(0));
+    assert_eq!(fs::read_dir(own).expect("created").count(), 5);
 }
 
 #[test]

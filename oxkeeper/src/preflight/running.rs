@@ -11,6 +11,7 @@ use oxkeeper_config::{PartialConfig, is_secret, table};
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_java_text::{bounded, jvm, os_error_text};
 use oxkeeper_kernel::process::Process;
+use oxkeeper_store::{Directories, names};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -98,6 +99,16 @@ impl RunningServer {
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         let own = identity(own_path);
         own.is_some() && own == identity(&self.process.resolve(its_path.as_ref()))
+    }
+
+    /// Returns a `version-2` directory in which it has a file open, and which is none of these.
+    pub(super) fn other_directory(&self, directories: &Directories) -> Option<PathBuf> {
+        let own = [directories.snapshots(), directories.logs()];
+        let mut used = self.process.open_files().filter_map(|file| Some(file.parent()?.to_owned()));
+        used.find(|used| {
+            used.ends_with(names::VERSION_DIRECTORY)
+                && !own.iter().any(|own| self.is_same_file(used, own))
+        })
     }
 
     /// Returns its configuration file if that was modified after its start.

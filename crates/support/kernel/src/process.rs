@@ -99,6 +99,12 @@ impl Process {
         wanted.is_some() && self.descriptors().any(|descriptor| identity(&descriptor) == wanted)
     }
 
+    /// Returns the paths of its open files, as the process sees them.
+    pub fn open_files(&self) -> impl Iterator<Item = PathBuf> {
+        let existing = |link: &PathBuf| link.metadata().is_ok_and(|file| file.nlink() > 0);
+        self.descriptors().filter(existing).filter_map(|link| link.read_link().ok())
+    }
+
     /// Returns the entries of `/proc/PID/fd`; none if the process belongs to another user.
     pub(crate) fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
         let directory = format!("/proc/{}/fd", self.id);

@@ -10,7 +10,7 @@ use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_java_text::bounded;
 use oxkeeper_kernel::process::{self, Process};
-use oxkeeper_store::names;
+use oxkeeper_store::{Directories, names};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use std::fs::File;
@@ -43,7 +43,8 @@ pub(crate) fn servers(zoo_cfg: &Path, pid_file: &Path) -> Result<Vec<u32>, Strin
     let mut own = Vec::new();
     let mut doubtful = None;
     for process in &processes {
-        match judge(process, zoo_cfg, config.as_ref(), &lock, named == Some(process.id)) {
+        let is_named = named == Some(process.id);
+        match judge(process, zoo_cfg, config.as_ref(), directories.as_ref(), is_named) {
             Verdict::Own => own.push(process.id),
             Verdict::Doubtful => doubtful = Some(process.id),
             Verdict::Other => {}
@@ -85,13 +86,13 @@ fn judge(
     process: &Process,
     zoo_cfg: &Path,
     config: Option<&PartialConfig>,
-    lock: &Path,
+    directories: Option<&Directories>,
     is_named: bool,
 ) -> Verdict {
     let Some(server) = RunningServer::inspect(process.clone(), zoo_cfg, is_named) else {
         return Verdict::Other;
     };
-    if process.has_open(lock) {
+    if directories.is_some_and(|it| process.has_open(&it.snapshots().join(names::LOCK))) {
         return Verdict::Own;
     }
 
@@ -103,6 +104,7 @@ fn judge(
         Some(Match::DataDirectory) if is_plain && server.modified_file().is_none() => Verdict::Own,
         Some(Match::ConfigFile | Match::DataDirectory) if is_named => Verdict::Own,
         Some(Match::ConfigFile | Match::DataDirectory) => Verdict::Doubtful,
+        _ if directories.is_some_and(|it| server.other_directory(it).is_some()) => Verdict::Other,
         // Its zoo.cfg may have been deleted with an old installation.
         _ if is_named && server.options.is_none() => Verdict::Own,
         _ => Verdict::Other,
