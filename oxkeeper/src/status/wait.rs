@@ -41,7 +41,8 @@ pub(crate) fn run(
 /// Returns whether the servers are known to be only some of their ensemble's voters.
 fn lacks_members(report: &Report) -> bool {
     let mut healths = report.servers.iter().filter_map(Responses::health);
-    lacks_leader(report) || healths.any(|health| voters(&health).count() > report.servers.len())
+    let named = report.servers.iter().filter(|server| server.mode() != Some("observer")).count();
+    lacks_leader(report) || healths.any(|health| voters(&health).count() > named)
 }
 
 fn lacks_leader(report: &Report) -> bool {
@@ -66,7 +67,9 @@ fn find_obstacle(report: &Report) -> Option<String> {
     // A ZooKeeper leader reports no quorum. Its learners serve only after they have synchronised.
     report.servers.iter().filter_map(Responses::health).find_map(|health| {
         let quorum = health.quorum.as_ref()?;
-        let behind = voters(&health).find(|sid| !quorum.in_sync.contains(sid))?;
+        let missing = health.members.iter().find(|member| member.state == "missing");
+        let behind = voters(&health).find(|sid| !quorum.in_sync.contains(sid));
+        let behind = behind.or(missing.map(|observer| observer.sid))?;
         Some(format!("server {behind} is not in sync"))
     })
 }
