@@ -67,9 +67,10 @@ fn new_data_is_closed_to_other_users_and_has_no_login_without_a_colon() {
     assert!(is_reported());
     run(&home, "backup --config zoo.cfg --to backup --once");
     run(&home, "restore --from backup --to restored");
-    for name in ["backup", "restored"] {
+    for name in ["backup", "restored/version-2"] {
         assert_closed(&home.join(name));
     }
+    assert_eq!(others("restored"), allowed & 0o5);
 }
 
 #[test]
