@@ -199,6 +199,14 @@ fn check_restart(
     if let Err(error) = config.check_directories() {
         report.fail(code_of(error.exit_code), &error.message);
     }
+    if let Some(running) = running.filter(|running| running.replaced_process().is_some())
+        && let Some(used) = running.other_directory(&config.directories())
+    {
+        let used = used.display();
+        let text =
+            format!("{running} has its data in {used}, which this configuration does not use");
+        report.fail(EXIT_UNEXPECTED_ERROR, &text);
+    }
     // A member starts even without its logs.
     if config.ensemble.is_none() {
         data_files::check_log_directory(report, &config.directories(), false);
@@ -332,6 +340,7 @@ fn check_migration(
         false => ServerReports::default(),
     };
     let replaced = reports.replaced.map(|build| build.release);
+    let wrong_option = reports.oldest.and_then(|it| settings::missing_option(config, it.release));
 
     for warning in admin_server::warnings(config, &reports) {
         report.warn(warning);
@@ -343,6 +352,7 @@ fn check_migration(
 
     local_users::check(report, config, running);
     let servers = std::mem::take(&mut reports.servers);
+    let silent = std::mem::take(&mut reports.silent);
     replacement::check(report, config, running, reports);
     if queries_members {
         report.add(start::check_quorum_tls(config));
@@ -356,10 +366,12 @@ fn check_migration(
         format!("not prepared: ZooKeeper {version} would not work with the settings named above")
     } else if !queries_members {
         "waiting for a check of the running servers: run this with --members".to_owned()
+    } else if let Some(text) = wrong_option {
+        format!("not prepared: {text}")
     } else if report.code != 0 {
         "waiting until the problems above are resolved".to_owned()
     } else {
-        rollback::readiness::describe(version, &servers)
+        rollback::readiness::describe(version, &servers, &silent)
     }
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct ServerReports {
     /// The name and the `conf` output of each other member that responded.
     pub other_options: Vec<(String, BTreeMap<String, String>)>,
     pub servers: Vec<Responder>,
+    /// The members that have not responded.
+    pub silent: Vec<Sid>,
 }
 
 /// A server that has responded.
@@ -174,7 +176,10 @@ fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
     let mut reports =
         ServerReports { oldest, replaced, replaced_oxkeeper, ..ServerReports::default() };
     for (sid, response) in responses {
-        let Ok(ServerInfo { build, options, health, .. }) = response else { continue };
+        let Ok(ServerInfo { build, options, health, .. }) = response else {
+            reports.silent.push(sid);
+            continue;
+        };
         let is_own = sid == my_id;
         let name = if is_own { "this server".to_owned() } else { format!("server.{sid}") };
         if is_own {

@@ -65,7 +65,7 @@ pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
 }
 
 /// Returns a message if `oxkeeper.compatibleWith` is unset or too new for this release.
-fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
+pub(super) fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
     let needed = needed_version(release);
     let consequence = match release {
         _ if needed < UNRESTRICTED => "cannot read all of Oxkeeper's transactions and files",

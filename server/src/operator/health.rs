@@ -50,6 +50,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let (since_ms, leader_changes_ms) = observations.service_history();
     let protection = core.peer().session_protection(now.mono_ms);
     let key_record = core.peer().session_key();
+    let is_rollback_prepared = core.peer().is_rollback_prepared();
     let undone_restore = observations.replacements.undone_restore(core.peer());
     let has_too_few_with_data = core.peer().has_too_few_with_data(now.mono_ms);
     drop(core);
@@ -66,8 +67,9 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
     let has_newer_znodes = is_for_3_4 && tree.any_container_or_ttl_node().is_some();
     let last_zxid = tree.last_zxid();
-    let sessions =
-        protection.map(|it| super::session_protection::describe(services, it, key_record, &tree));
+    let sessions = protection.map(|it| {
+        super::session_protection::describe(services, it, key_record, is_rollback_prepared, &tree)
+    });
     drop(tree);
 
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);

@@ -11,6 +11,7 @@ pub(super) fn describe(
     services: &Services,
     protection: SessionProtection,
     record: Option<KeyRecord>,
+    is_set_on_all: bool,
     tree: &Tree,
 ) -> Sessions {
     let config = &services.config;
@@ -23,6 +24,7 @@ pub(super) fn describe(
         reason: reason.unwrap_or_default(),
         version: config.compatible_with.map(|version| version.to_string()),
         has_snapshot,
+        is_set_on_all,
     };
 
     if services.schemes.passwords().has_secret_file() {
@@ -39,10 +41,11 @@ pub(super) fn describe(
     let has_secret_sessions = || tree.sessions().any(|(session, _)| session.range().is_some());
     let undrained = protection.undrained.filter(|_| !has_old_server || has_secret_sessions());
     let undrained = undrained.map(|sid| {
+        let is_own = config.ensemble.as_ref().is_none_or(|ensemble| ensemble.my_id == sid);
         format!(
             "{} {}has not yet served with oxkeeper.compatibleWith for maxSessionTimeout",
             name(sid),
-            if has_old_server || !is_member { "" } else { "is down, or " }
+            if has_old_server || is_own { "" } else { "is down, or " }
         )
     });
     let obstacle = unverifiable_sessions(record, tree).or(undrained);

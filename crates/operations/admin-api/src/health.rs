@@ -103,6 +103,8 @@ pub struct Rollback {
     pub version: Option<String>,
     /// Whether that version would read no file that was written without the option.
     pub has_snapshot: bool,
+    /// Whether the leader has announced that every member runs with the option.
+    pub is_set_on_all: bool,
 }
 
 /// A failed health check.
