@@ -72,18 +72,6 @@ const EXCEPTIONS: &[Exception] = &[
         guarantee: "bounded lock holds: 128 reads between writes",
     },
     Exception {
-        operations: &["40 x (write, 100 kB read)"],
-        applies_to: |_| true,
-        limit: Limit::Commits(3.0),
-        guarantee: "bounded memory: 2 MiB of reads between writes",
-    },
-    Exception {
-        operations: &["20 x (write, 300 kB read)"],
-        applies_to: |_| true,
-        limit: Limit::Commits(4.0),
-        guarantee: "bounded memory: 2 MiB of reads between writes",
-    },
-    Exception {
         operations: &["leader killed", "leader stopped"],
         applies_to: |_| true,
         // Three for the epoch and one for the write. ZooKeeper's observers can wait for fewer.
@@ -214,7 +202,7 @@ mod tests {
     #[test]
     fn a_commit_takes_two_round_trips_only_through_a_learner() {
         let fails = |role: &str, ours| {
-            let name = format!("3 voters/40 x (write, 100 kB read)/{role}");
+            let name = format!("3 voters/200 x (write, read)/{role}");
             compare(&name, [1.0, 1.0], ours).verdict().is_failure()
         };
         assert!(!fails("observer", [6.0, 3.0]));

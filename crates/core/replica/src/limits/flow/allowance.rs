@@ -9,10 +9,9 @@ use crate::limits::Budget;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Limit on the reservations of a connection.
-const MAX_CONNECTION_BYTES: usize = 2 << 20;
-/// Limit on the reservations of a front, whose inbox may hold all these replies at once.
-const MAX_FRONT_BYTES: usize = 4 * MAX_CONNECTION_BYTES;
+/// Limit on the reservations of a front, whose inbox may hold all these replies at once. One
+/// connection may hold half of it.
+const MAX_FRONT_BYTES: usize = 16 << 20;
 /// All fronts together may reserve the budget divided by this. No large reservation is granted
 /// while the budget is exceeded, so these replies cannot raise the usage to twice the budget, where
 /// lagging clients are closed.
@@ -53,8 +52,7 @@ impl Allowance {
         // reported part with its exact value.
         let server_bytes = budget.reserved_bytes.load(Relaxed) - self.reported_bytes + front_bytes;
 
-        connection_bytes <= MAX_CONNECTION_BYTES
-            && front_bytes + connection_bytes <= MAX_FRONT_BYTES
+        front_bytes + connection_bytes <= MAX_FRONT_BYTES
             && server_bytes + connection_bytes <= self.max_server_bytes
     }
 
@@ -142,8 +140,8 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_reserves_2_mib_or_a_quarter_of_the_budget() {
-        for (budget_mib, expected_kib) in [(1, 256), (4, 1024), (8, 2048), (4096, 2048)] {
+    fn a_connection_reserves_8_mib_or_a_quarter_of_the_budget() {
+        for (budget_mib, expected_kib) in [(1, 256), (4, 1024), (32, 8192), (4096, 8192)] {
             let budget = Budget::new(budget_mib << 20);
             assert_eq!(fill(&mut Allowance::new(&budget), &budget), expected_kib << 10);
         }
@@ -155,7 +153,7 @@ mod tests {
         let mut allowance = Allowance::new(&budget);
         let shares: Vec<_> = (0..100).map(|_| fill(&mut allowance, &budget) >> 10).collect();
 
-        assert_eq!(shares[..5], [2048, 2048, 2048, 1024, 512]);
+        assert_eq!(shares[..5], [8192, 4096, 2048, 1024, 512]);
         assert!(allowance.reserved_bytes() < MAX_FRONT_BYTES);
         assert!(allowance.has_room(&budget, 0, REPLY_BYTES / 2));
     }
@@ -167,7 +165,7 @@ mod tests {
 
         for _ in 0..2 {
             let shares: Vec<_> = fronts.iter_mut().map(|front| fill(front, &budget)).collect();
-            assert_eq!(shares[..15], [MAX_CONNECTION_BYTES; 15]);
+            assert_eq!(shares[..3], [MAX_FRONT_BYTES / 2; 3]);
             // Each front may have one reply that it has not reported.
             assert!(shares.iter().sum::<usize>() <= budget.max_bytes() / 2 + 64 * REPLY_BYTES);
 

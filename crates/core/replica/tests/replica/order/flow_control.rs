@@ -116,7 +116,7 @@ fn shared_buffers_of_reads_between_writes_are_sent_in_order() {
 
 #[test]
 fn a_queued_read_with_a_large_reply_pauses_the_connection() {
-    for (children, expected) in [(3, Flow::Continue), (2000, Flow::Continue), (2100, Flow::Pause)] {
+    for (children, expected) in [(3, Flow::Continue), (8000, Flow::Continue), (8400, Flow::Pause)] {
         let (mut world, slot) = World::with_children(children);
         world.frame(slot, &create(1, "/q/own", 0));
         assert_eq!(world.frame(slot, &list(100, "/q")), expected);

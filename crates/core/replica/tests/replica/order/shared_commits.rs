@@ -128,22 +128,23 @@ impl World {
 }
 
 #[test]
-fn writes_share_commits_up_to_2_mib_of_replies_or_128_reads() {
+fn writes_share_commits_up_to_8_mib_of_replies_or_128_reads() {
     for (data_bytes, count, commits) in [
         (100, 128, 1),
         (100, 129, 2),
         (10_000, 200, 2),
-        (100_000, 21, 1),
-        (100_000, 40, 2),
-        (300_000, 28, 4),
-        (1_000_000, 6, 2),
+        (100_000, 84, 1),
+        (100_000, 85, 2),
+        (300_000, 20, 1),
+        (300_000, 112, 4),
+        (1_000_000, 18, 2),
     ] {
         let (mut world, slot) = World::with_znodes();
         world.run(slot, &[set(1, "/large", &vec![0; data_bytes], -1)]);
 
         let cost = world.run(slot, &pairs(count, &small_write(), &get(100, "/large", false)));
         assert_eq!(cost.commits, commits, "{count} reads of {data_bytes} bytes");
-        assert!(cost.max_reply_bytes <= 2 * MIB);
+        assert!(cost.max_reply_bytes <= 8 * MIB);
     }
 }
 
@@ -168,7 +169,7 @@ fn a_long_multi_read_with_a_short_reply_does_not_drain() {
 
 #[test]
 fn every_kind_of_reply_counts() {
-    let (mut world, slot) = World::with_znodes();
+    let (mut world, slot) = World::with_budget(Budget::new(8 * MIB));
     world.front.set_keeper_extensions(Arc::new(KeeperExtensions::new(true)));
     let create_ephemeral = create(1, &format!("/queue/{}", "n".repeat(1000)), 3);
     world.run(slot, &vec![create_ephemeral; 100]);
@@ -207,7 +208,7 @@ fn replies_that_the_pipelines_own_writes_enlarge_count() {
         (create_long, read(OpCode::GET_EPHEMERALS, "/")),
         (create_many, read(OpCode::GET_CHILDREN, "/queue")),
     ] {
-        let (mut world, slot) = World::with_znodes();
+        let (mut world, slot) = World::with_budget(Budget::new(8 * MIB));
         world.offer(slot, &pairs(100, &write, &read));
 
         let bytes = world.commit();
@@ -223,7 +224,7 @@ fn large_writes_do_not_count_in_the_replies_about_other_znodes() {
 
     for write in [large, medium, large_multi] {
         for read in [get(100, "/small", false), read(OpCode::GET_CHILDREN, "/queue")] {
-            let (mut world, slot) = World::with_znodes();
+            let (mut world, slot) = World::with_budget(Budget::new(8 * MIB));
             assert_eq!(world.run(slot, &pairs(120, &write, &read)).commits, 1);
         }
     }
@@ -243,7 +244,7 @@ fn writes_before_the_first_read_do_not_inflate_small_replies() {
         (vec![set(1, "/large", &[0; 1000], -1); 100], read(OpCode::GET_CHILDREN, "/queue")),
         (vec![create_with_data; 100], read(OpCode::GET_CHILDREN, "/queue")),
     ] {
-        let (mut world, slot) = World::with_znodes();
+        let (mut world, slot) = World::with_budget(Budget::new(8 * MIB));
         requests.extend(pairs(40, &small_write(), &read));
         assert_eq!(world.run(slot, &requests).commits, 1);
     }
@@ -253,7 +254,7 @@ fn writes_before_the_first_read_do_not_inflate_small_replies() {
 fn small_reads_do_not_drain_when_others_have_used_up_the_allowance() {
     let (mut world, slot) = World::with_znodes();
     world.run(slot, &[set(1, "/large", &[0; 2000], -1)]);
-    let others: Vec<_> = (0..60).map(|_| world.client().0).collect();
+    let others: Vec<_> = (0..120).map(|_| world.client().0).collect();
 
     let mut requests = vec![small_write()];
     requests.extend(vec![get(100, "/large", false); 100]);
@@ -268,7 +269,7 @@ fn small_reads_do_not_drain_when_others_have_used_up_the_allowance() {
 
 #[test]
 fn a_steady_stream_below_the_limit_never_drains() {
-    let (mut world, slot) = World::with_znodes();
+    let (mut world, slot) = World::with_budget(Budget::new(8 * MIB));
     let batch = pairs(5, &small_write(), &get(100, "/large", false));
 
     // Each commit leaves the latest batch unanswered.
@@ -307,7 +308,7 @@ fn large_replies_drain_above_the_budget() {
 
 #[test]
 fn one_connection_does_not_exhaust_the_allowance_of_its_reactor() {
-    for (budget_mib, count) in [(64, 21), (4, 5)] {
+    for (budget_mib, count) in [(64, 42), (4, 5)] {
         let (mut world, slot) = World::with_budget(Budget::new(budget_mib * MIB));
         let (other, _) = world.client();
         let requests = pairs(100, &small_write(), &get(100, "/large", false));
@@ -329,15 +330,15 @@ fn clients_that_never_read_get_bounded_replies_and_keep_no_allowance() {
     for &slot in &stalled {
         world.offer(slot, &requests);
     }
-    assert!(world.commit() <= 8 * MIB);
+    assert!(world.commit() <= 16 * MIB);
     assert!(world.front.is_paused(stalled[0]));
-    assert_eq!(world.run(slot, &pairs(21, &small_write(), &get_large)).commits, 1);
+    assert_eq!(world.run(slot, &pairs(84, &small_write(), &get_large)).commits, 1);
 
     let greedy: Vec<_> = (0..20).map(|_| world.client().0).collect();
     for &slot in &greedy {
         world.offer(slot, &pairs(100, &small_write(), &get_large));
     }
-    assert!((7 * MIB..=8 * MIB).contains(&world.commit()));
+    assert!((15 * MIB..=16 * MIB).contains(&world.commit()));
 }
 
 #[test]
