@@ -34,6 +34,18 @@ pub(crate) const HEARTBEAT_MS: u64 = 100;
 /// first answers have arrived when that timeout expires.
 pub(crate) const LATE_RENEWAL_MS: u64 = 3 * HEARTBEAT_MS;
 
+/// A learner also renews its lease on the quorum connection once the last renewal that was granted
+/// on the election connection is this old. On a slow link, that is always the case.
+pub(crate) const LATE_DIRECT_GRANT_MS: u64 = HEARTBEAT_MS * 3 / 2;
+
+/// How long a learner then keeps renewing on both connections. On a network that loses packets, the
+/// second renewal is thus already under way when the first one waits for a retransmission.
+pub(crate) const SECOND_RENEWAL_TTL_MS: u64 = 5000;
+
+/// With a shorter heartbeat timeout, a learner always renews on both connections. The second
+/// renewal can begin a heartbeat after `LATE_DIRECT_GRANT_MS`, which would leave too little time.
+pub(crate) const MIN_TIMEOUT_FOR_ONE_RENEWAL_MS: u64 = 6 * HEARTBEAT_MS;
+
 /// The interval of probes under a healthy leader. They keep the election connections open through
 /// firewalls, and reveal broken ones before a failover needs them.
 pub(crate) const IDLE_PROBE_INTERVAL_MS: u64 = 2000;

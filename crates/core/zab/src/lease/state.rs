@@ -21,7 +21,10 @@ use crate::config::quorum::{Quorum, Sid};
 use crate::lease::grants::Grants;
 use crate::lease::probes::VoterProbes;
 use crate::lease::{Lease, Outage, SessionLocation, UNLIMITED};
-use crate::timers::{HEARTBEAT_MS, LATE_RENEWAL_MS, REFUSAL_TTL_MS, UNLEASED_TTL_MS};
+use crate::timers::{
+    HEARTBEAT_MS, LATE_DIRECT_GRANT_MS, LATE_RENEWAL_MS, REFUSAL_TTL_MS, SECOND_RENEWAL_TTL_MS,
+    UNLEASED_TTL_MS,
+};
 use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::mutant;
@@ -84,6 +87,10 @@ struct HeldLease {
     echo_ms: u64,
     /// When the last grant arrived; initially `since_ms`.
     heard_ms: u64,
+    /// When this learner sent the last renewal that was granted on the election connection.
+    direct_ms: Option<u64>,
+    /// Until this time, the lease is renewed on the quorum connection too.
+    second_renewal_until_ms: u64,
 }
 
 impl Leases {
@@ -146,9 +153,16 @@ impl Leases {
         }
     }
 
-    /// When [`Self::tick`] is due, milliseconds on the clock of [`crate::Peer::handle`].
+    /// When [`Self::tick`] is due, milliseconds on the clock of [`crate::Peer::handle`]. The caller
+    /// must also tick after each heartbeat that it has received.
     pub fn next_timer_ms(&self) -> u64 {
-        self.lock().next_ms
+        let state = self.lock();
+        // The renewals of its learners wake a leader often enough. It needs a timer only for the
+        // probes that are due when the renewals have stopped.
+        if matches!(state.role, LeaseRole::Granting(_)) && state.base_ms != UNLIMITED {
+            return state.next_ms.max(state.base_ms + LATE_RENEWAL_MS);
+        }
+        state.next_ms
     }
 
     /// Returns the heartbeats that are due, for the election connections. One that cannot be sent
@@ -232,6 +246,8 @@ impl LeaseState {
                 since_ms: now_ms,
                 echo_ms: 0,
                 heard_ms: now_ms,
+                direct_ms: None,
+                second_renewal_until_ms: 0,
             });
         }
     }
@@ -416,6 +432,7 @@ impl LeaseState {
                 holding.heard_ms = holding.heard_ms.max(now_ms);
                 if is_direct {
                     self.round_trip_ms = now_ms - echo_ms;
+                    holding.direct_ms = Some(echo_ms);
                 }
                 self.note_unleased(now_ms, has_unleased_learner);
                 self.renew(now_ms, echo_ms.saturating_sub(age_ms));
@@ -474,6 +491,16 @@ impl LeaseState {
             via: holding.via,
             has_unleased_learner,
         })
+    }
+
+    /// Returns whether the lease must be renewed on the quorum connection too, because grants on the
+    /// election connection are late, or were late recently. Call on every tick.
+    pub(crate) fn check_second_renewal(&mut self, now_ms: u64) -> bool {
+        let LeaseRole::HeldLease(holding) = &mut self.role else { return false };
+        if holding.direct_ms.is_none_or(|direct_ms| now_ms >= direct_ms + LATE_DIRECT_GRANT_MS) {
+            holding.second_renewal_until_ms = now_ms + SECOND_RENEWAL_TTL_MS;
+        }
+        now_ms < holding.second_renewal_until_ms
     }
 
     /// Returns the `Reported` message to send after a session report.

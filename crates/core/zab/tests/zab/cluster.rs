@@ -30,6 +30,10 @@ pub(crate) struct Cluster {
     next_link: u64,
     /// Directions in which nothing arrives.
     pub muted: BTreeSet<(usize, usize)>,
+    /// Whether a firewall drops the heartbeats on the election connections.
+    pub drops_heartbeats: bool,
+    /// How many lease grants have used a quorum connection.
+    pub link_grants: usize,
     /// Members that do not run.
     pub paused: BTreeSet<usize>,
     /// What waits for each member.
@@ -103,6 +107,8 @@ impl Cluster {
             links: BTreeMap::new(),
             next_link: 1,
             muted: BTreeSet::new(),
+            drops_heartbeats: false,
+            link_grants: 0,
             paused: BTreeSet::new(),
             inputs: peers.iter().map(|_| VecDeque::new()).collect(),
             java: None,
@@ -164,7 +170,7 @@ impl Cluster {
 
     fn send_heartbeat(&mut self, from: usize, heartbeat: LeaseMessage) {
         let to = heartbeat.to().0 as usize - 1;
-        if !self.is_muted(from, to) && !self.paused.contains(&to) {
+        if !self.is_muted(from, to) && !self.paused.contains(&to) && !self.drops_heartbeats {
             self.deliver_after(
                 self.delay_between(from, to),
                 to,
@@ -269,6 +275,9 @@ impl Cluster {
                     let named =
                         LeaderFlags::decode(packet.data.as_deref()).and_then(|it| it.successor);
                     self.paused.extend(named.map(|sid| sid.0 as usize - 1));
+                }
+                if packet.kind == PacketKind::BEAT && self.peers[at].role() == Role::Leading {
+                    self.link_grants += 1;
                 }
                 if packet.kind == PacketKind::PROPOSAL && self.black_holes.contains(&(at, to)) {
                     self.stalled.insert((to, link));

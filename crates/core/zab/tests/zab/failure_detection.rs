@@ -60,6 +60,67 @@ fn one_bad_link_or_a_short_pause_causes_no_election() {
 }
 
 #[test]
+fn leases_are_renewed_on_the_quorum_connection_only_around_late_grants() {
+    let count_grants = |cluster: &mut Cluster| {
+        cluster.run(6000);
+        cluster.link_grants = 0;
+        cluster.run(1000);
+        cluster.link_grants
+    };
+
+    // The firewall may strike at any point between two heartbeats.
+    for offset_ms in (0..100).step_by(INTERVAL_MS as usize) {
+        let mut cluster = Cluster::new(None);
+        assert_eq!(count_grants(&mut cluster), 0);
+        cluster.run(offset_ms);
+
+        cluster.drops_heartbeats = true;
+        for _ in 0..200 {
+            cluster.run(INTERVAL_MS);
+            for follower in &cluster.peers[..2] {
+                assert!(cluster.now_ms - follower.lease_base_ms() <= 250, "{offset_ms}");
+            }
+        }
+        assert_eq!(count_grants(&mut cluster), 20);
+
+        cluster.drops_heartbeats = false;
+        assert_eq!(count_grants(&mut cluster), 0);
+        cluster.delay_ms = 80;
+        assert_eq!(count_grants(&mut cluster), 20, "slow links");
+        assert_eq!(cluster.leaders_found_by_cause(ElectionCause::Silence), [0; 3]);
+    }
+}
+
+#[test]
+fn a_short_heartbeat_timeout_keeps_both_renewals() {
+    let peer = |sid| {
+        let options = PeerOptions { silence_ms: 300, ..PeerOptions::new(Sid(sid)) };
+        Peer::member(options, three_voters(), DurableState::default(), 0)
+    };
+    let mut cluster = Cluster::from_peers((1..=3).map(peer).collect());
+    cluster.run(10_000);
+    cluster.link_grants = 0;
+    cluster.run(1000);
+    assert_eq!(cluster.link_grants, 20);
+}
+
+#[test]
+fn a_leader_needs_its_heartbeat_timer_only_when_renewals_stop() {
+    let mut cluster = Cluster::new(None);
+    for _ in 0..50 {
+        cluster.run(INTERVAL_MS);
+        assert!(cluster.peers[2].leases().next_timer_ms() > cluster.now_ms + 100);
+    }
+
+    // No renewal arrives any more, and the next timer finds the probes of both voters due.
+    let leases = cluster.peers[2].leases();
+    let due_ms = leases.next_timer_ms();
+    assert!(due_ms <= cluster.now_ms + 300);
+    assert_eq!(leases.tick(due_ms).len(), 2);
+    assert_eq!(leases.next_timer_ms(), due_ms + 100);
+}
+
+#[test]
 fn slow_fsyncs_extend_the_wait_for_a_paused_leader() {
     for (case, fsyncs, fsync_ms, is_offline, pause_ms, elections) in [
         ("fast disks", 15, 0, false, 1000, 1),

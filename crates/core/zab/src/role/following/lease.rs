@@ -4,6 +4,7 @@
 use super::Following;
 use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
+use crate::timers::MIN_TIMEOUT_FOR_ONE_RENEWAL_MS;
 use crate::wire::heartbeat::LeaseMessage;
 use crate::wire::packet::{LeaderFlags, Packet};
 use oxkeeper_proto::mutant;
@@ -54,17 +55,18 @@ impl Following {
         now_ms >= granted_ms + shared.options.sync_limit_ms()
     }
 
-    /// Updates the lease state and sends a renewal request over the quorum connection.
+    /// Updates the lease state and sends a renewal request over the quorum connection if needed.
     pub(super) fn renew_lease(&self, now_ms: u64, shared: &mut Shared) {
+        let is_timeout_short = shared.heartbeat_timeout_ms() < MIN_TIMEOUT_FOR_ONE_RENEWAL_MS;
         let mut leases = shared.leases.lock();
         let has_unleased_learner =
             self.observer_master.as_ref().is_some_and(ObserverMaster::has_unleased_learner);
         leases.set_unleased(now_ms, self.is_leased() && has_unleased_learner);
 
-        // Also renew over the quorum connection, although replies may be slow there. ZooKeeper does
-        // not need the election connection between elections, so a firewall that drops it must not
-        // disconnect clients here either.
-        let renewal = leases.renewal(now_ms);
+        // ZooKeeper does not need the election connection between elections, so a firewall that
+        // drops it must not disconnect clients here either.
+        let is_needed = leases.check_second_renewal(now_ms) || is_timeout_short;
+        let renewal = leases.renewal(now_ms).filter(|_| is_needed);
         drop(leases);
         if let Some(heartbeat) = renewal {
             self.send(shared, heartbeat.to_packet());
