@@ -19,8 +19,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The maximum sleep, which is the resolution of all timers here.
+/// The maximum sleep while a session can expire here, which is the resolution of all timers.
 const MAX_SLEEP_MS: u64 = 50;
+/// The maximum sleep while no session can expire on this server, as on most learners. The length of
+/// a process pause then changes no deadline, so it need not be measured as precisely.
+const MAX_IDLE_SLEEP_MS: u64 = 200;
 /// Container and TTL znodes to examine per acquisition of the tree lock.
 const SEARCH_BATCH_SIZE: usize = 8192;
 /// Znodes to delete per acquisition of the core lock. Each deletion is logged.
@@ -85,7 +88,6 @@ impl Maintenance {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         dispatcher.register_tick_thread();
-        let max_sleep_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
         let mut pause_detector = PauseDetector::new(
             services.now().mono_ms,
             MAX_SLEEP_MS,
@@ -102,7 +104,7 @@ impl Maintenance {
                 dispatcher.handle(now, [pause]);
             }
 
-            let sleep_ms = self.tick(now).min(max_sleep_ms);
+            let sleep_ms = self.tick(now).min(self.reaper.search_interval_ms);
             let is_reaping = self.reaper.run(&dispatcher, now);
             let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
             self.free_memory.report_if_due(&dispatcher, now.mono_ms);
@@ -142,9 +144,11 @@ impl Maintenance {
             (core.next_work_ms(), core.next_deadline_ms())
         };
 
-        let mut sleep_ms = MAX_SLEEP_MS;
-        match deadline_ms {
-            Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
+        let sleep_ms = match deadline_ms {
+            // A tenth of a tick stays well below the half that counts as a pause.
+            None => (u64::from(dispatcher.services.config.tick_time_ms) / 10)
+                .clamp(MAX_SLEEP_MS, MAX_IDLE_SLEEP_MS),
+            Some(at_ms) if at_ms > now.mono_ms => (at_ms - now.mono_ms).min(MAX_SLEEP_MS),
             // A ping may still be unprocessed. Wake the I/O threads, because only a completed
             // iteration advances their watermarks.
             Some(at_ms) if at_ms > watermark_ms => {
@@ -153,10 +157,10 @@ impl Maintenance {
                     links.wakeup.wake();
                 }
                 // Back off: the longer the deadline is overdue, the longer the sleep.
-                sleep_ms = (now.mono_ms - at_ms).max(1);
+                (now.mono_ms - at_ms).clamp(1, MAX_SLEEP_MS)
             }
-            _ => {}
-        }
+            Some(_) => MAX_SLEEP_MS,
+        };
 
         // The core ignores deadlines after `watermark_ms`, so any work that it reports is due.
         if work_ms.is_some() {

@@ -1,5 +1,5 @@
 //! Detects process pauses and stalled writes for the health checks. The maintenance thread samples
-//! both twenty times a second, which keeps this bookkeeping off the write path.
+//! both at least five times a second, which keeps this bookkeeping off the write path.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_monitor::health::RecentPauses;
