@@ -37,6 +37,7 @@ mod release;
 pub mod sim;
 pub(crate) mod state_files;
 pub mod stored;
+pub(crate) mod together;
 pub(crate) mod write_back;
 
 pub use data_directories::DataDirectories;

@@ -14,6 +14,7 @@ mod handoff;
 mod history;
 #[cfg(feature = "sim")]
 mod in_memory;
+mod location;
 mod log_copy;
 pub(crate) mod log_replacement;
 mod log_summary;
@@ -29,13 +30,14 @@ pub(crate) use history::validate_logs_with_progress;
 pub use history::{History, LogSegment, Tail, validate_logs};
 #[cfg(feature = "sim")]
 pub use in_memory::recover;
+pub(crate) use location::DataLocation;
 pub use log_replacement::check_log_copies;
 pub use log_summary::LogSummary;
 pub use lost_state_files::{check_state_files, unreadable_error};
 pub use replay::{Records, Replay};
 
 use crate::disk::{DiskRef, OpenMode, is_unreachable};
-use crate::format::clean_marker::{self, SyncProof};
+use crate::format::clean_marker::SyncProof;
 use crate::names;
 use crate::snapshot::{
     FILE_HEADER, SnapshotDigest, SnapshotEnd, SnapshotReader, decode_snapshot_framing,
@@ -43,14 +45,11 @@ use crate::snapshot::{
 };
 use crate::txn_log::reader::LogFile;
 use history::{covers_snapshot, fallback_error, uncovered_snapshot_error};
+use location::LogNames;
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::thread;
-
-/// The most logs that startup opens and fsyncs at a time, each on its own thread.
-const MAX_CONCURRENT_FSYNCS: usize = 16;
 
 /// The reason why a directory was not opened.
 #[derive(Debug, thiserror::Error)]
@@ -170,16 +169,6 @@ impl<T> Recovered<T> {
     }
 }
 
-/// The disk and the two `version-2` directories.
-pub(crate) struct DataLocation<'a> {
-    pub(crate) disk: &'a DiskRef,
-    pub(crate) snapshots: &'a Path,
-    pub(crate) logs: &'a Path,
-    /// Whether the disk is simulated. Logs are then opened on one thread, so that the disk sees its
-    /// operations in a repeatable order.
-    pub(crate) is_simulated: bool,
-}
-
 /// The snapshots of a directory, as far as they were read.
 struct Snapshots<T> {
     /// The newest one that can be loaded.
@@ -199,14 +188,13 @@ fn load_newest<T, E: fmt::Display>(
     notes: &mut Vec<String>,
 ) -> Result<Snapshots<T>, OpenError> {
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
-    for (zxid, name) in list_snapshots(location)? {
+    for (zxid, name) in location.list_snapshots()? {
         let path = location.snapshots.join(&name);
 
-        // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
-        // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
-        // so startup fails instead of trying an older snapshot.
         if let Ok(file) = location.disk.open(&path, OpenMode::Read) {
-            file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
+            // If the fsync fails, the disk is at fault and not the file, so startup fails instead
+            // of trying an older snapshot.
+            location.sync_file(&path, &*file)?;
         }
 
         let attempt = if foreign.contains(&name) {
@@ -240,23 +228,6 @@ fn load_newest<T, E: fmt::Display>(
             }
         }
     }
-    Ok(snapshots)
-}
-
-/// Lists the snapshots, the newest first. Of equal zxids, one with a standard name comes first.
-fn list_snapshots(location: &DataLocation<'_>) -> Result<Vec<(Zxid, String)>, OpenError> {
-    let entries = location
-        .disk
-        .list(location.snapshots)
-        .map_err(|error| OpenError::Io(location.snapshots.to_owned(), error))?;
-
-    let mut snapshots: Vec<(Zxid, String)> = entries
-        .into_iter()
-        .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
-        .collect();
-    snapshots.sort_by_key(|(zxid, name)| {
-        (std::cmp::Reverse(*zxid), !names::is_standard_snapshot_name(name))
-    });
     Ok(snapshots)
 }
 
@@ -306,52 +277,7 @@ fn check_without_snapshot(
     Ok(())
 }
 
-/// Makes logs durable and opens them. Each start begins a new log, so there can be many, and their
-/// fsyncs run concurrently.
-fn open_logs(location: &DataLocation<'_>, names: &[&str]) -> Result<Vec<LogFile>, OpenError> {
-    if names.len() == 1 || location.is_simulated {
-        return names.iter().map(|name| open_log(location, name)).collect();
-    }
-
-    let mut files = Vec::with_capacity(names.len());
-    for batch in names.chunks(MAX_CONCURRENT_FSYNCS) {
-        thread::scope(|scope| {
-            let spawn =
-                |name| thread::Builder::new().spawn_scoped(scope, move || open_log(location, name));
-            let threads: Vec<_> = batch.iter().copied().map(spawn).collect();
-
-            for (thread, name) in threads.into_iter().zip(batch) {
-                files.push(match thread {
-                    Ok(thread) => thread.join().expect("opening a log does not panic")?,
-                    // The process has reached its limit of threads.
-                    Err(_) => open_log(location, name)?,
-                });
-            }
-            Ok::<(), OpenError>(())
-        })?;
-    }
-    Ok(files)
-}
-
-/// Makes a log durable and opens it.
-fn open_log(location: &DataLocation<'_>, name: &str) -> Result<LogFile, OpenError> {
-    let path = location.logs.join(name);
-    let open = || -> io::Result<LogFile> {
-        // Java, too, starts with logs that it may only read.
-        let file = location.disk.open(&path, OpenMode::Read)?;
-
-        // `synced-before-read`: a process that crashed may have left records in the page cache
-        // only. We are about to vote with them, so a power cut must not take them away. If the
-        // fsync fails, remove `oxkeeper.clean`, so that the next start does not take the log for
-        // durable. The marker could be wrong, because an operator may have overwritten the log with
-        // a copy.
-        file.sync_data().inspect_err(|_| clean_marker::discard(location.disk, location.logs))?;
-        LogFile::new(file, name)
-    };
-    open().map_err(|error| OpenError::Io(path.clone(), error))
-}
-
-/// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
+/// Reads a directory whose entries are durable. `load` reads a snapshot's body up to its terminator,
 /// and is called again for an older one if the body or its end is corrupt. The `foreign` snapshots
 /// count as corrupt.
 pub(crate) fn recover_in<T, E: fmt::Display>(
@@ -361,22 +287,10 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     handoff: &LogHandoff,
     load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
 ) -> Result<Recovered<T>, OpenError> {
-    let log_entries = location
-        .disk
-        .list(location.logs)
-        .map_err(|error| OpenError::Io(location.logs.to_owned(), error))?;
+    let LogNames { logs, misnamed_logs } = location.list_logs()?;
     let mut notes = Vec::new();
     let Snapshots { loaded, mut failed, unfinished } =
         load_newest(location, foreign, load, &mut notes)?;
-
-    // Separate the logs whose names have a suffix, such as `log.5.bak`. No server creates such
-    // names, so these logs are not replayed. ZooKeeper would read them, so `check_misnamed_logs`
-    // examines them below.
-    let (mut logs, misnamed_logs): (Vec<_>, Vec<_>) = log_entries
-        .iter()
-        .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())))
-        .partition(|(_, name)| names::is_standard_log_name(name));
-    logs.sort();
 
     if loaded.is_none() {
         let has_logs = !logs.is_empty() || !misnamed_logs.is_empty();
@@ -389,11 +303,9 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     }
 
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
-    let first_needed = names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), base);
     let proof = SyncProof::read(location.disk, location.logs);
-    let needed: Vec<_> = logs[first_needed..].iter().map(|(_, name)| *name).collect();
     let mut files: Vec<_> =
-        open_logs(location, &needed)?.into_iter().map(|file| file.with_proof(proof)).collect();
+        location.open_logs(&logs, base)?.into_iter().map(|file| file.with_proof(proof)).collect();
     let covered_index = handoff.skip_covered(&mut files, base);
     let mut history = validate_logs(base, &files).map_err(|error| match failed.first() {
         Some(newest) => fallback_error(error, *newest, &notes, &files),
@@ -433,7 +345,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
 
 /// Fails if a log with a nonstandard name begins after `last`, the end of the recovered history.
 /// ZooKeeper would replay that log, so ignoring it could lose transactions.
-fn check_misnamed_logs(logs: &[(Zxid, &str)], last: Zxid) -> Result<(), Corrupt> {
+fn check_misnamed_logs(logs: &[(Zxid, String)], last: Zxid) -> Result<(), Corrupt> {
     let Some((zxid, name)) = logs.iter().find(|(zxid, _)| *zxid > last) else { return Ok(()) };
     let reason = format!(
         "Misnamed transaction log: {name} appears to start at zxid {zxid}, but the other files end \

@@ -4,11 +4,10 @@
 //! visible, the temporary file has another name if there is a file to replace
 //! ([`replacement_path`]).
 
-use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
+use crate::disk::{DiskFile, DiskRef, OpenMode, together};
 use crate::names;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 /// Replaces a small file atomically and durably: writes a temporary file, fsyncs and renames it,
 /// and fsyncs the directory.
@@ -92,30 +91,13 @@ pub(crate) fn write_durably_together(disk: &DiskRef, files: &[(&Path, &str)]) ->
             file.write_all_at(text.as_bytes(), 0)?;
             written.push(file);
         }
-        sync_together(&written)
+        let is_simulated = written.iter().any(|file| file.is_simulated());
+        together::map(is_simulated, &written, |file| file.sync_data()).into_iter().collect()
     };
     write().inspect_err(|_| {
         for (path, _) in files {
             let _ = disk.remove(path);
         }
-    })
-}
-
-fn sync_together(files: &[FileRef]) -> io::Result<()> {
-    if files.iter().any(|file| file.is_simulated()) {
-        return files.iter().try_for_each(|file| file.sync_data());
-    }
-
-    thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for file in files {
-            match thread::Builder::new().spawn_scoped(scope, || file.sync_data()) {
-                Ok(thread) => threads.push(thread),
-                // The process has reached its limit of threads.
-                Err(_) => file.sync_data()?,
-            }
-        }
-        threads.into_iter().try_for_each(|thread| thread.join().expect("an fsync does not panic"))
     })
 }
 

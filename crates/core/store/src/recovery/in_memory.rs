@@ -25,8 +25,13 @@ pub fn recover(
     let disk: DiskRef = Arc::new(disk);
     let _ = disk.create_directories(directory);
 
-    let location =
-        DataLocation { disk: &disk, snapshots: directory, logs: directory, is_simulated: true };
+    let location = DataLocation {
+        disk: &disk,
+        snapshots: directory,
+        logs: directory,
+        is_simulated: true,
+        synced: Vec::new(),
+    };
     let recovered = recover_in(&location, options, &[], &LogHandoff::default(), read_opaque_body);
     let recovered = recovered.map_err(|error| match error {
         OpenError::Corrupt(corrupt) => corrupt,

@@ -120,6 +120,18 @@ impl Store {
         let held = Arc::new(DataDirectories::hold(disk, directories).map_err(snapshot_error)?);
         let disk = &(held.clone() as DiskRef);
         let locks = DirectoryLocks::acquire(disk, directories)?;
+
+        // `synced-before-read`: the cleanup, too, must not build on names that a power cut would
+        // still take away.
+        let mut location = DataLocation {
+            disk,
+            snapshots: &snapshots,
+            logs: &logs,
+            is_simulated,
+            synced: Vec::new(),
+        };
+        location.sync_directories()?;
+
         // This reads temporary files, which the cleanup below removes.
         recovery::check_state_files(disk, &snapshots)?;
         // It is not yet known whether the server is a member, so remember only the state files that
@@ -137,7 +149,6 @@ impl Store {
             check_log_directory(&log_directory, directories, options.is_member)?;
         let missing_log = check_mismatch(mismatch.as_ref(), is_initialized)?;
 
-        let location = DataLocation { disk, snapshots: &snapshots, logs: &logs, is_simulated };
         let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
 
         let durable_end = DurableEnd::new(disk, &logs);
@@ -424,10 +435,6 @@ fn make_directories(
                 disk.sync_directory(parent).map_err(io_error)?;
             }
         }
-
-        // `synced-before-read`: a process that crashed may have left names that exist only in the
-        // cache. We must not build on a file that a power cut would still take away.
-        disk.sync_directory(&directory).map_err(io_error)?;
     }
     Ok(())
 }
