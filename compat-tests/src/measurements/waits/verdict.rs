@@ -81,16 +81,16 @@ const EXCEPTIONS: &[Exception] = &[
     Exception {
         operations: &["rejoin"],
         applies_to: |_| true,
-        // One each for the directory, the snapshot, the logs and the write. Two each for the
-        // rewritten log and the new log.
-        limit: Limit::Fsyncs(8.0),
+        // One each for the existing files, the rewritten log, the new log and the write. Two more
+        // if the start must update `oxkeeper.epochs`.
+        limit: Limit::Fsyncs(6.0),
         guarantee: "a server votes and acknowledges only with durable files",
     },
     Exception {
         operations: &["rejoin"],
         applies_to: |row| row.role == Role::Leader,
-        // The second directory and its marker file add five, and so does the new epoch.
-        limit: Limit::Fsyncs(18.0),
+        // To the usual four, `oxkeeper.logdir` adds one, and the new epoch five.
+        limit: Limit::Fsyncs(10.0),
         guarantee: "as for a follower; a missing log disk and corrupt epochs are detected",
     },
 ];
@@ -194,9 +194,9 @@ mod tests {
     #[test]
     fn only_a_rejoining_leader_may_need_the_fsyncs_of_a_new_epoch() {
         let fails = |name, ours| compare(name, [9.0, 4.0], ours).verdict().is_failure();
-        assert!(!fails("dataLogDir/rejoin/leader", [9.0, 18.0]));
-        assert!(fails("dataLogDir/rejoin/leader", [9.0, 19.0]));
-        assert!(fails("3 voters/rejoin/follower", [9.0, 9.0]));
+        assert!(!fails("dataLogDir/rejoin/leader", [9.0, 10.0]));
+        assert!(fails("dataLogDir/rejoin/leader", [9.0, 11.0]));
+        assert!(fails("3 voters/rejoin/follower", [9.0, 7.0]));
     }
 
     #[test]

@@ -336,7 +336,7 @@ impl EpochFiles {
         // `acceptedEpoch` may be the only sign that the member is new, and a crash must not erase
         // that sign before the record says so. A crash after this step leaves `acceptedEpoch` below
         // the record, which again makes the member new.
-        self.update_record(new)?;
+        self.update_record_unless_implied(new)?;
 
         // 3. Raise `acceptedEpoch` before `currentEpoch`. A crash between the two must not leave
         // the current epoch above the accepted one: Java refuses to start on that
@@ -353,8 +353,13 @@ impl EpochFiles {
         }
 
         // 5. Record the logs. Missing ones may be the reason why the member is new, so that
-        // evidence must stay until step 2 is durable.
-        self.record_logs(logged)?;
+        // evidence must stay until step 2 is durable. A record that is still true is left to the
+        // first append, so that a member rejoins sooner.
+        if let Some(log_directory) = &self.log_directory
+            && !log_directory.is_still_true(logged.snapshot_zxid, logged.last.zxid)?
+        {
+            self.record_logs(logged)?;
+        }
 
         // 6. Remove `initialize` last. If it went first, a crash would lose the operator's
         // confirmation while the old records still showed a gap.

@@ -32,7 +32,7 @@
 //! |---|---|---|
 //! | none | no log yet | at a start without logs; before replaced data is moved aside; after a repair that covers all logs |
 //! | `open Z` | `log.Z` exists; the last zxid is unknown | after the first log fsync of a run or repair (even with `forceSync=no`), before the acknowledgement |
-//! | `closed Z E` | `log.Z` exists; the last zxid is E | at startup and clean shutdown; before truncation; after replacement |
+//! | `closed Z E` | `log.Z` exists; the last zxid is E | at startup, unless a member finds the old record still true; at a clean shutdown; before truncation; after replacement |
 //! | `restored S T` | `snapshot.S` was restored at time T | by `oxkeeper restore`, even without `dataLogDir` |
 //!
 //! `oxkeeper.logdir` records only the first log of a run, so log rolls never wait for the snapshot
@@ -59,7 +59,7 @@
 //! `oxkeeper.logdir`, so a log disk lost between a ZooKeeper run and the next Oxkeeper start may go
 //! unnoticed.
 
-use crate::disk::atomic_file::write_atomically;
+use crate::disk::atomic_file::{next_version_path, rename_into_place, write_durably};
 use crate::disk::stored::{checked_text, read_error};
 use crate::disk::{Directories, DiskRef, Entry, Stored};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
@@ -416,7 +416,15 @@ impl LogDirectory {
     /// only causes a warning: the old record is still true, and a full `dataDir` must not stop a
     /// log on another disk.
     pub(crate) fn record_added_logs(&self, logs: LogState) -> bool {
-        let outcome = self.store(logs);
+        self.warn_if_failed(self.store(logs))
+    }
+
+    /// Does the same as [`Self::record_added_logs`] with the result of [`Self::prepare`].
+    pub(crate) fn record_prepared(&self, prepared: io::Result<Option<PathBuf>>) -> bool {
+        self.warn_if_failed(self.install(prepared))
+    }
+
+    fn warn_if_failed(&self, outcome: io::Result<()>) -> bool {
         if let Err(error) = &outcome {
             log::warn!(
                 "Cannot write {} ({error}): the next startup may not detect a missing dataLogDir",
@@ -434,6 +442,20 @@ impl LogDirectory {
             Err(error) if crate::disk::is_no_space(&error) => self.remove(),
             outcome => outcome,
         }
+    }
+
+    /// Returns whether the record is still true of the history that a start has found. `snapshot`
+    /// is the zxid of the loaded snapshot, and `end` the last zxid.
+    pub(crate) fn is_still_true(&self, snapshot: Zxid, end: Zxid) -> io::Result<bool> {
+        let Stored::Valid(record) = self.record() else { return Ok(false) };
+        let log = match record.logs {
+            LogState::Open(log) => log,
+            LogState::Closed { newest, end: recorded } if recorded == end => newest,
+            _ => return Ok(false),
+        };
+
+        let is_missing = missing_log(LogState::Open(log), &self.logs()?, snapshot).is_some();
+        Ok(!is_missing && record.directories == self.absolute_directories()?)
     }
 
     /// Records the logs with which a start continues, and the last zxid of its history.
@@ -495,16 +517,32 @@ impl LogDirectory {
     }
 
     fn write(&self, logs: LogState) -> io::Result<()> {
-        let Directories { data, log } = &self.directories;
-        let directories =
-            Directories { data: std::path::absolute(data)?, log: std::path::absolute(log)? };
-        let text = LogDirectoryRecord { directories, logs }.to_text();
+        self.install(self.prepare(logs))
+    }
 
+    /// Writes the next record to a temporary file, which claims nothing yet. Returns `None` if the
+    /// record needs no change.
+    pub(crate) fn prepare(&self, logs: LogState) -> io::Result<Option<PathBuf>> {
+        let text = LogDirectoryRecord { directories: self.absolute_directories()?, logs }.to_text();
         if self.disk.read(&self.path()).is_ok_and(|bytes| bytes == text.as_bytes()) {
-            return Ok(());
+            return Ok(None);
         }
+
         let directory = self.directories.snapshots();
-        write_atomically(&self.disk, &directory, names::LOG_DIRECTORY, text.as_bytes())
+        let temporary = next_version_path(&self.disk, &directory, names::LOG_DIRECTORY)?;
+        write_durably(&self.disk, &temporary, |file| file.write_all_at(text.as_bytes(), 0))?;
+        Ok(Some(temporary))
+    }
+
+    fn install(&self, prepared: io::Result<Option<PathBuf>>) -> io::Result<()> {
+        let Some(temporary) = prepared? else { return Ok(()) };
+        let directory = self.directories.snapshots();
+        rename_into_place(&self.disk, &directory, &temporary, names::LOG_DIRECTORY)
+    }
+
+    fn absolute_directories(&self) -> io::Result<Directories> {
+        let Directories { data, log } = &self.directories;
+        Ok(Directories { data: std::path::absolute(data)?, log: std::path::absolute(log)? })
     }
 
     fn remove(&self) -> io::Result<()> {

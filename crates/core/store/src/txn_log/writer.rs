@@ -21,7 +21,9 @@ pub use zero_ahead::ZeroAhead;
 
 use super::known::KnownLog;
 use super::{DurableEnd, LogPrefix};
-use crate::disk::{DiskRef, FileId, FileRef, OpenMode, is_missing, is_no_space, is_temporary};
+use crate::disk::{
+    DiskRef, FileId, FileRef, OpenMode, is_missing, is_no_space, is_temporary, together,
+};
 use crate::format::clean_marker::ContentHash;
 use crate::format::log::{
     ERROR_TYPE, FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, follows, type_of,
@@ -266,10 +268,14 @@ impl OpenLog {
     ) -> Result<(), SyncError> {
         // The fsync of a file does not make its name durable. Without the fsync of the directory a
         // power cut could lose a new log with all its acknowledged records.
-        let mut outcome = self.file.sync_data();
-        if outcome.is_ok() && !self.is_name_durable {
-            outcome = disk.sync_directory(directory);
-        }
+        let sync_file = || self.file.sync_data();
+        let outcome = if self.is_name_durable {
+            sync_file()
+        } else {
+            let sync_name = || disk.sync_directory(directory);
+            let (content, name) = together::join(self.file.is_simulated(), sync_file, sync_name);
+            content.and(name)
+        };
         if let Err(error) = outcome {
             let _ = failed.set(sync_failure(&self.path, &error));
         }
@@ -615,16 +621,26 @@ impl TxnLog {
         // A file that `oxkeeper.logdir` names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {
-            current.make_durable(&self.disk, &self.directory, &self.failed)?;
-
             // `oxkeeper.logdir` is written before the first acknowledgement, so that a start after
             // any crash knows that there are logs. Later files are not recorded: that would make
             // each roll wait for the disk of the snapshots.
             if std::mem::take(&mut current.is_to_be_recorded)
                 && let Some(log_directory) = &self.log_directory
-                && log_directory.record_added_logs(LogState::Open(current.first))
             {
-                self.recorded = Some(current.first);
+                let first = current.first;
+                let (synced, prepared) = together::join(
+                    current.file.is_simulated(),
+                    || current.make_durable(&self.disk, &self.directory, &self.failed),
+                    || log_directory.prepare(LogState::Open(first)),
+                );
+
+                // The record must not name a log that a power cut could still take away.
+                synced?;
+                if log_directory.record_prepared(prepared) {
+                    self.recorded = Some(first);
+                }
+            } else {
+                current.make_durable(&self.disk, &self.directory, &self.failed)?;
             }
         }
         debug_assert!(

@@ -147,6 +147,97 @@ fn a_power_cut_during_an_election_keeps_the_history_and_what_was_acknowledged() 
 }
 
 #[test]
+fn a_restart_fsyncs_each_file_once_and_leaves_the_postponed_update_of_the_record() {
+    let disk = member();
+    let epochs = follow(&disk);
+    epochs.set_accepted(NEW, false).unwrap();
+    epochs.set_current(NEW).unwrap();
+    disk.crash();
+
+    // The directory, the snapshot and the logs.
+    assert_eq!(count_syncs(&disk, || drop(start(&disk))), 2 + HISTORY.len() as u64);
+    let (store, found) = start(&disk);
+    assert_eq!((found.standing, found.current), (Standing::Whole, NEW));
+    assert_eq!(count_syncs(&disk, || store.epochs().set_current(NEW).unwrap()), 0);
+}
+
+#[test]
+fn a_start_does_not_keep_the_keys_of_a_later_release() {
+    let disk = member();
+    drop(start(&disk));
+    let own = shared(&disk).read(&path(names::EPOCH_RECORD)).unwrap();
+    let (body, _) = str::from_utf8(&own).unwrap().trim_end().rsplit_once('\n').unwrap();
+    let body = format!("{body}\nunknown 1");
+    let later = format!("{body}\n{:08x}\n", simd_adler32::adler32(&body.as_bytes()));
+    assert!(EpochRecord::parse(later.as_bytes()).is_some());
+    disk.put(&path(names::EPOCH_RECORD), later.as_bytes());
+
+    drop(start(&disk));
+    assert_eq!(shared(&disk).read(&path(names::EPOCH_RECORD)).unwrap(), own);
+}
+
+#[test]
+fn a_catch_up_announces_the_promised_epoch_with_one_fsync() {
+    let disk = member();
+    let epochs = start(&disk).0.epochs();
+    epochs.set_accepted(NEW, false).unwrap();
+
+    for _ in 0..2 {
+        assert_eq!(count_syncs(&disk, || epochs.announce_current(NEW).unwrap()), 1);
+        assert_eq!(epochs.announced(), Ok(Some(NEW)));
+    }
+    assert_eq!(count_syncs(&disk, || epochs.set_current(NEW).unwrap()), 1);
+    assert_eq!(epochs.announced(), Ok(None));
+}
+
+#[test]
+fn either_server_starts_after_a_power_cut_during_a_rejoin() {
+    let new_zxid = Zxid::new(NEW as u32, 1);
+    // The catch-up may pass through an epoch below the promised one.
+    for promised in [NEW, NEW + 1] {
+        let rejoin = |disk: &SimDisk, is_logged: &mut bool| -> Option<()> {
+            let store = open(disk).ok()?.store;
+            let epochs = store.epochs();
+            let mark_at = |zxid| store.mark_at(zxid);
+            epochs.load(store.startup_findings(), store.log_summary(), mark_at).ok()?;
+            epochs.set_accepted(promised, false).ok()?;
+            epochs.announce_current(NEW).ok()?;
+
+            let mut log = store.txn_log(options()).ok()?;
+            log.append(&[payload(new_zxid.0, b"data")]).ok()?;
+            log.sync().ok()?;
+            *is_logged = true;
+            epochs.set_current(promised).ok()
+        };
+
+        for operation in 0.. {
+            let disk = member();
+            disk.cut_power_before(operation);
+            let mut is_logged = false;
+            let has_acknowledged = rejoin(&disk, &mut is_logged).is_some();
+
+            for seed in 0..SEEDS {
+                let disk = disk.fork();
+                disk.power_cut(seed);
+                let store = open(&disk).unwrap().store;
+                let last = store.log_summary().last.zxid;
+                assert!(store.epochs().can_zookeeper_start(last), "{operation} {seed}");
+                assert!(last == new_zxid || (last == LAST && !is_logged), "{operation} {seed}");
+                drop(store);
+
+                let (_, epochs) = start(&disk);
+                assert_eq!(epochs.standing, Standing::Whole);
+                assert!(epochs.current == promised || !has_acknowledged);
+                assert!(epochs.current == OLD || last == new_zxid);
+            }
+            if has_acknowledged {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn a_power_cut_after_a_restart_between_promise_and_catch_up_keeps_the_promise() {
     let disk = member();
     follow(&disk).set_accepted(NEW, false).unwrap();

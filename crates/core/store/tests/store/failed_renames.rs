@@ -65,12 +65,16 @@ fn member() -> SimDisk {
     disk
 }
 
-/// Replaces every state file, as a start, an election and a reconfiguration do.
+/// Replaces every state file, as an election, a reconfiguration and the first append do.
 fn run(disk: &SimDisk) -> Outcome<()> {
     let (store, _) = start(disk)?;
     store.epochs().set_accepted(2, false)?;
     store.epochs().set_current(2)?;
-    Ok(write_atomically(&shared(disk), Path::new(DATA), names::MEMBERS, b"server.2")?)
+    write_atomically(&shared(disk), Path::new(DATA), names::MEMBERS, b"server.2")?;
+
+    let mut log = store.txn_log(common::options())?;
+    log.append(&[payload(Zxid::new(2, 1).0, b"data")])?;
+    Ok(log.sync().map(drop)?)
 }
 
 fn snapshot_names(disk: &SimDisk) -> Vec<String> {
@@ -93,7 +97,9 @@ fn a_start_refuses_without_a_deleted_state_file_until_the_operator_decides() {
             assert!(refusal.contains(&format!("delete {}", replacement.display())), "{refusal}");
         }
         disk.remove(&replacement).unwrap();
-        assert_eq!(start(&disk).unwrap().0.startup_findings().last, LAST);
+        // A failure to write `oxkeeper.logdir` does not stop the append.
+        let last = if name == names::LOG_DIRECTORY { Zxid::new(2, 1) } else { LAST };
+        assert_eq!(start(&disk).unwrap().0.startup_findings().last, last);
     }
 }
 

@@ -137,6 +137,62 @@ fn missing_logs_are_noticed_after_any_kind_of_stop() {
     }
 }
 
+#[test]
+fn a_member_keeps_a_true_record_until_its_first_append() {
+    let record = |disk: &SimDisk| disk.read(&Path::new(DATA).join(names::LOG_DIRECTORY)).unwrap();
+    let start_member = |disk: &SimDisk, at: &Directories| {
+        let store = open(disk, at).unwrap();
+        (standing(&store).unwrap(), store)
+    };
+
+    for closes in [false, true] {
+        let disk = SimDisk::new();
+        let (_, store) = start_member(&disk, &default_directories());
+        let mut log = write(&store, 1..=10, true).unwrap();
+        log.roll().unwrap();
+        append(&mut log, 11..=20).unwrap();
+        if closes {
+            log.close_file().unwrap();
+        }
+        drop((log, store));
+
+        let before = record(&disk);
+        drop(start_member(&disk, &default_directories()));
+        assert_eq!(record(&disk), before);
+
+        let unmounted = disk.fork();
+        move_files(&unmounted, LOGS, "", "/away");
+        assert_eq!(start_member(&unmounted, &default_directories()).0, Standing::Gap);
+        drop(start_member(&unmounted, &directories_at("/data", "/away-from-logs")));
+        assert_eq!(record(&unmounted), before, "the evidence stays");
+
+        let moved = disk.fork();
+        move_files(&moved, LOGS, "log.", "/new/version-2");
+        drop(start_member(&moved, &directories_at("/data", "/new")));
+        assert_ne!(record(&moved), before, "the record has the old path");
+
+        write(&start_member(&disk, &default_directories()).1, 21..=30, true).unwrap();
+        move_files(&disk, LOGS, "log.15", "/away");
+        assert_eq!(start_member(&disk, &default_directories()).0, Standing::Gap);
+    }
+}
+
+#[test]
+fn a_failed_fsync_of_the_first_log_keeps_it_out_of_the_record() {
+    // The fsyncs of the log and of its directory.
+    for nth in 0..2 {
+        let disk = killed();
+        let store = start(&disk, &default_directories()).unwrap();
+        let mut log = store.txn_log(common::options()).unwrap();
+        disk.fail_sync(nth);
+        assert!(append(&mut log, 11..=20).is_err());
+
+        disk.crash();
+        let record = disk.read(&Path::new(DATA).join(names::LOG_DIRECTORY)).unwrap();
+        assert!(String::from_utf8(record).unwrap().contains("closed 1 a"));
+    }
+}
+
 /// The logs were copied to a new disk, which was then mounted over their old directory.
 #[test]
 fn an_outdated_copy_of_the_logs_is_noticed() {

@@ -13,11 +13,11 @@ use super::{ACCEPTED, CURRENT, CURRENT_TEMPORARY, EpochError, EpochFiles};
 use crate::disk::atomic_file::{
     next_version_path, temporary_path, write_atomically, write_durably_together,
 };
-use crate::disk::{OpenMode, is_no_space, read_full};
+use crate::disk::{OpenMode, Stored, is_no_space, read_full};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::EPOCH_RECORD;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What this process knows about its epoch files, beyond their content.
 #[derive(Default)]
@@ -25,8 +25,9 @@ pub(super) struct ElectionState {
     pub history: History,
     /// Whether the server has started without an ensemble.
     pub is_standalone: bool,
-    /// The epoch in the fsynced temporary file for `currentEpoch`.
-    prepared: Option<i64>,
+    /// An fsynced file that can become `currentEpoch`, with its epoch. It is a temporary file, or
+    /// the announcement.
+    prepared: Option<(i64, PathBuf)>,
     /// Whether a rename may not be durable yet.
     has_unsynced_rename: bool,
 }
@@ -78,7 +79,7 @@ impl EpochFiles {
             &self.disk,
             &[(&accepted_file, &number), (&record_file, &record), (&current_file, &number)],
         ) {
-            Ok(()) => state.prepared = Some(epoch),
+            Ok(()) => state.prepared = Some((epoch, current_file)),
             // A nearly full disk may still have room for one file at a time.
             Err(error) if is_no_space(&error) => {
                 write_durably_together(&self.disk, &[(&accepted_file, &number)])?;
@@ -113,12 +114,26 @@ impl EpochFiles {
     pub fn announce_current(&self, epoch: i64) -> io::Result<()> {
         // The log may already depend on an earlier announcement. Writing in place could leave an
         // empty file after a crash, so the file is replaced atomically.
-        write_atomically(
-            &self.disk,
-            &self.directory,
-            CURRENT_TEMPORARY,
-            epoch.to_string().as_bytes(),
-        )
+        let mut state = self.lock();
+        let announcement = self.directory.join(CURRENT_TEMPORARY);
+        let Some(prepared) = self.take_prepared(&mut state, epoch) else {
+            let number = epoch.to_string();
+            return write_atomically(
+                &self.disk,
+                &self.directory,
+                CURRENT_TEMPORARY,
+                number.as_bytes(),
+            );
+        };
+
+        // The file that was prepared for `currentEpoch` is the announcement until `set_current`
+        // renames it again, as a start of Java would.
+        if prepared != announcement {
+            self.disk.rename(&prepared, &announcement)?;
+        }
+        self.sync_renames(&mut state)?;
+        state.prepared = Some((epoch, announcement));
+        Ok(())
     }
 
     /// Returns the announced epoch; `None` once it has become the current one.
@@ -156,7 +171,7 @@ impl EpochFiles {
         // not list (`vote-epoch-is-proven`). Usually `set_accepted` has stored it already, and
         // nothing is written. The exceptions are a server that has restarted since, and one that
         // follows a leader whose epoch is below its promise.
-        self.update_record(&EpochRecord { next: epoch, ..before.clone() })?;
+        self.update_record_unless_implied(&EpochRecord { next: epoch, ..before.clone() })?;
 
         // A member that rejoins its leader already has the epoch.
         if !self.has_epoch(&self.directory.join(CURRENT), epoch) {
@@ -182,14 +197,32 @@ impl EpochFiles {
 
     /// Replaces `currentEpoch`, without the fsync of the directory.
     fn rename_current(&self, state: &mut ElectionState, epoch: i64) -> io::Result<()> {
-        // The prepared file may have been removed during a long catch-up.
         let temporary = temporary_path(&self.directory, CURRENT);
-        if state.prepared.take() != Some(epoch) || !self.has_epoch(&temporary, epoch) {
+        let prepared = self.take_prepared(state, epoch);
+        if prepared.is_none() {
             write_durably_together(&self.disk, &[(&temporary, &epoch.to_string())])?;
         }
 
         state.has_unsynced_rename = true;
-        self.disk.rename(&temporary, &self.directory.join(CURRENT))
+        self.disk.rename(&prepared.unwrap_or(temporary), &self.directory.join(CURRENT))
+    }
+
+    /// Takes the prepared file, if it has this epoch.
+    fn take_prepared(&self, state: &mut ElectionState, epoch: i64) -> Option<PathBuf> {
+        let (_, path) = state.prepared.take_if(|(prepared, _)| *prepared == epoch)?;
+        // The file may have been removed or replaced during a long catch-up.
+        self.has_epoch(&path, epoch).then_some(path)
+    }
+
+    /// Writes the record, unless it differs from the file only by the update that
+    /// [`EpochFiles::set_current`] has put off. Every reader derives that from `currentEpoch`.
+    pub(super) fn update_record_unless_implied(&self, record: &EpochRecord) -> io::Result<()> {
+        // A file in another format, or with the keys of a later release, is always rewritten.
+        let has_own_format = self.disk.read(&self.record_path()).is_ok_and(|bytes| {
+            EpochRecord::parse(&bytes).is_some_and(|stored| stored.to_text().as_bytes() == bytes)
+        });
+        let is_implied = matches!(self.read_record(), Stored::Valid(read) if read == *record);
+        if has_own_format && is_implied { Ok(()) } else { self.write_record(record) }
     }
 
     fn sync_renames(&self, state: &mut ElectionState) -> io::Result<()> {
