@@ -8,7 +8,7 @@
 //! reaches parents first, as a snapshot requires. Transactions are applied in `txn`.
 
 pub(crate) mod charset;
-mod group_lookup;
+pub(crate) mod group_lookup;
 pub(crate) mod mismatches;
 pub(crate) mod node;
 pub(crate) mod outliers;

@@ -11,6 +11,7 @@
 //! work in batches.
 
 mod index;
+mod key_table;
 mod reload;
 mod reports;
 
@@ -23,11 +24,14 @@ use crate::memory::slab::Slab;
 use crate::tables::id_set::IdSet;
 use crate::tables::id_table::IdTable;
 use crate::tree::Tree;
+use crate::tree::group_lookup::GROUP;
+use crate::tree::node::Node;
 use crate::tree::parent_cache::ParentCache;
 use crate::txn::change::Change;
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};
+use std::borrow::Cow;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
@@ -321,7 +325,18 @@ impl Watches {
     /// into the data table, whatever `table` says.
     pub fn add(&mut self, path: &str, watcher: u32, mode: Mode, table: Table) -> bool {
         let table = if mode == Mode::PersistentRecursive { Table::Data } else { table };
-        let hash = self.hash(path);
+        self.add_hashed(path, self.hash(path), watcher, mode, table)
+    }
+
+    #[inline]
+    fn add_hashed(
+        &mut self,
+        path: &str,
+        hash: u64,
+        watcher: u32,
+        mode: Mode,
+        table: Table,
+    ) -> bool {
         let id = self.find_or_insert(path, hash);
 
         let watched = self.paths.get_mut(id);
@@ -484,7 +499,8 @@ impl Watches {
             WatcherType::Any => ALL_KINDS,
         };
 
-        let [had_data_watch, had_child_watch] = self.take_all(id, watcher, targets);
+        let [had_data_watch, had_child_watch] =
+            self.take_all(id, self.hash(path), watcher, targets);
         // As in ZooKeeper, `wchs` stops counting a connection that has removed its last data watch.
         if had_data_watch && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
             self.unlist(watcher);
@@ -494,7 +510,14 @@ impl Watches {
 
     /// Removes a watcher's watches of these kinds from a path. Returns whether there were any, by
     /// [`Table`].
-    fn take_all(&mut self, id: u32, watcher: u32, kinds: &[(Table, &[Mode])]) -> [bool; 2] {
+    #[inline]
+    fn take_all(
+        &mut self,
+        id: u32,
+        hash: u64,
+        watcher: u32,
+        kinds: &[(Table, &[Mode])],
+    ) -> [bool; 2] {
         let before = self.paths.get(id).kinds();
         let mut is_removed = [false; 2];
         for (table, modes) in kinds {
@@ -510,12 +533,13 @@ impl Watches {
             watcher_paths.forget(id);
         }
         if is_removed.contains(&true) {
-            self.update_path(id, self.hash(&watched.path), before);
+            self.update_path(id, hash, before);
         }
         is_removed
     }
 
     /// Removes one watch, and updates the counts.
+    #[inline]
     fn take(&mut self, id: u32, watcher: u32, table: Table, mode: Mode) -> bool {
         if mode == Mode::PersistentRecursive && table == Table::Child {
             return false;
@@ -574,8 +598,11 @@ impl Watches {
         // If all watches have fired, `ids` has only stale entries and is dropped as a whole.
         let limit = if watcher_paths.count() == 0 { 0 } else { limit };
         let ids: Vec<u32> = watcher_paths.ids.iter().take(limit).collect();
-        for id in ids {
-            self.take_all(id, watcher, ALL_KINDS);
+        for group in ids.chunks(GROUP) {
+            let hashes = self.touch_each(group.iter().map(|id| &*self.paths.get(*id).path));
+            for (id, hash) in group.iter().zip(hashes) {
+                self.take_all(*id, hash, watcher, ALL_KINDS);
+            }
         }
 
         let watcher_paths = &mut self.watchers[watcher as usize];
@@ -715,45 +742,36 @@ impl Watches {
         watcher: u32,
         relative_zxid: Zxid,
     ) -> Vec<MissedEvent<'r>> {
-        let look_up = |paths| {
-            let paths: Vec<&str> = list(paths).collect();
-            let nodes = tree.get_each(&paths, &mut ParentCache::default());
-            paths.into_iter().zip(nodes)
-        };
-
+        let if_changed = |zxid, kind| (zxid > relative_zxid.0).then_some(kind);
         let mut missed = Vec::new();
-        for (path, node) in look_up(&request.data_watches) {
-            match node {
-                None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
-                Some(node) if node.persisted().mzxid > relative_zxid.0 => {
-                    missed.push(MissedEvent { kind: EventType::NodeDataChanged, path })
-                }
-                Some(_) => {
-                    self.add(path, watcher, Mode::Standard, Table::Data);
-                }
-            }
-        }
 
-        for (path, node) in look_up(&request.exist_watches) {
-            match node {
-                Some(_) => missed.push(MissedEvent { kind: EventType::NodeCreated, path }),
-                None => {
-                    self.add(path, watcher, Mode::Standard, Table::Data);
-                }
-            }
-        }
-
-        for (path, node) in look_up(&request.child_watches) {
-            match node {
-                None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
-                Some(node) if node.persisted().pzxid > relative_zxid.0 => {
-                    missed.push(MissedEvent { kind: EventType::NodeChildrenChanged, path });
-                }
-                Some(_) => {
-                    self.add(path, watcher, Mode::Standard, Table::Child);
-                }
-            }
-        }
+        missed.extend(self.add_or_miss(
+            tree,
+            &request.data_watches,
+            watcher,
+            Table::Data,
+            |node| {
+                let Some(node) = node else { return Some(EventType::NodeDeleted) };
+                if_changed(node.persisted().mzxid, EventType::NodeDataChanged)
+            },
+        ));
+        missed.extend(self.add_or_miss(
+            tree,
+            &request.exist_watches,
+            watcher,
+            Table::Data,
+            |node| node.map(|_| EventType::NodeCreated),
+        ));
+        missed.extend(self.add_or_miss(
+            tree,
+            &request.child_watches,
+            watcher,
+            Table::Child,
+            |node| {
+                let Some(node) = node else { return Some(EventType::NodeDeleted) };
+                if_changed(node.persisted().pzxid, EventType::NodeChildrenChanged)
+            },
+        ));
 
         for path in list(&request.persistent_watches) {
             self.add_persistent(path, watcher, false);
@@ -763,7 +781,51 @@ impl Watches {
         }
         missed
     }
+
+    /// Adds a standard watch for each path, unless `missed_event` finds that it has fired.
+    fn add_or_miss<'r>(
+        &mut self,
+        tree: &Tree,
+        paths: &'r PathList<'_>,
+        watcher: u32,
+        table: Table,
+        missed_event: impl Fn(Option<Node<'_>>) -> Option<EventType>,
+    ) -> Vec<MissedEvent<'r>> {
+        let paths: Vec<&str> = list(paths).collect();
+        let mut parent_cache = ParentCache::default();
+        let mut missed = Vec::new();
+
+        for group in paths.chunks(GROUP) {
+            let hashes = self.touch_each(group.iter().copied());
+            let nodes = tree.get_each(group, &mut parent_cache);
+            for ((&path, hash), node) in group.iter().zip(hashes).zip(nodes) {
+                match missed_event(node) {
+                    Some(kind) => missed.push(MissedEvent { kind, path }),
+                    None => _ = self.add_hashed(path, hash, watcher, Mode::Standard, table),
+                }
+            }
+        }
+        missed
+    }
+
+    /// Returns the hashes of a group of paths, and starts to load their entries into the CPU's
+    /// cache. Among many watches, each entry is a cache miss, and this way the misses overlap.
+    fn touch_each<'p>(&self, paths: impl Iterator<Item = &'p str>) -> Vec<u64> {
+        let hashes: Vec<u64> = paths.map(|path| self.hash(path)).collect();
+        for hash in &hashes {
+            self.table.touch(*hash);
+        }
+        if let Some((index, _)) = &self.index {
+            for hash in &hashes {
+                index.touch(*hash);
+            }
+        }
+        hashes
+    }
 }
+
+/// A list of paths in a SetWatches.
+type PathList<'a> = Option<Vec<Option<Cow<'a, str>>>>;
 
 /// Returns the path of the parent. That of "/" is "/".
 fn parent(path: &str) -> &str {
@@ -780,9 +842,7 @@ fn hash(hasher: &SeededState, path: &str) -> u64 {
 }
 
 /// Returns the strings of a list, without null ones.
-fn list<'r>(
-    list: &'r Option<Vec<Option<std::borrow::Cow<'_, str>>>>,
-) -> impl Iterator<Item = &'r str> {
+fn list<'r>(list: &'r PathList<'_>) -> impl Iterator<Item = &'r str> {
     list.iter().flatten().flatten().map(|path| &**path)
 }
 

@@ -46,7 +46,7 @@ pub mod users;
 
 pub use files::is_only_open_handle;
 pub use memory::{
-    discard_pages, has_data_limit, limit_arenas, prefault_pages, return_freed_memory,
+    discard_pages, has_data_limit, limit_arenas, prefault_pages, prefetch, return_freed_memory,
 };
 pub use name_services::use_builtin_name_services;
 

@@ -1,4 +1,4 @@
-//! Memory management hints to the operating system. They affect only speed and footprint, so the
+//! Memory management hints to the operating system and the CPU. They affect only speed and footprint, so the
 //! portable fallbacks do nothing.
 
 use std::io;
@@ -7,6 +7,23 @@ use std::ops::Range;
 /// The `madvise` advice that moves memory into huge pages, since Linux 6.1. `libc` defines it for
 /// glibc only.
 const MADV_COLLAPSE: libc::c_int = 25;
+
+/// Starts to load the first cache line of a value. Unlike a read, this lets the CPU continue with
+/// any number of instructions meanwhile.
+#[inline(always)]
+pub fn prefetch<T: ?Sized>(value: &T) {
+    let _address = std::ptr::from_ref(value).cast::<i8>();
+    // SAFETY: a prefetch has no effect on the program, and every x86-64 CPU has SSE.
+    #[cfg(target_arch = "x86_64")]
+    unsafe {
+        std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(_address);
+    }
+    // SAFETY: a prefetch has no effect on the program.
+    #[cfg(target_arch = "aarch64")]
+    unsafe {
+        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) _address, options(nostack, readonly));
+    }
+}
 
 /// Moves a range of this process's memory into huge pages. Its content does not change. Threads
 /// that use the memory meanwhile wait for the copy of one huge page at most. The range should begin

@@ -247,7 +247,7 @@ impl IdTable {
     #[inline]
     pub(crate) fn touch(&self, hash: u64) {
         let segment = &self.segments[self.segment_number(hash)];
-        std::hint::black_box(segment.buckets[home(hash)].overflow_count);
+        oxkeeper_kernel::prefetch(&segment.buckets[home(hash)]);
     }
 
     /// Finds the id with this hash that `is_match` accepts.

@@ -4,11 +4,13 @@
 use crate::tree::Tree;
 use crate::tree::node::Node;
 use crate::tree::parent_cache::{self, ParentCache};
+use crate::znode::children::ChildNames;
 use crate::znode::slots::NONE;
+use oxkeeper_kernel::prefetch;
 use std::hint::black_box;
 
-/// The number of paths in a group, which is about how many misses a CPU can have outstanding.
-const GROUP: usize = 16;
+/// The number of paths in a group, enough to fill the time that a cache miss takes.
+pub(crate) const GROUP: usize = 32;
 
 /// The progress of one path.
 #[derive(Clone, Copy, Default)]
@@ -17,6 +19,8 @@ struct Lookup<'p> {
     slot: u32,
     /// The names below that node, without a leading slash; `None` at the end of the path.
     rest: Option<&'p [u8]>,
+    /// The children of that node.
+    names: Option<&'p ChildNames>,
     /// The name of the current level, its hash, and the first slot with the tag of that hash.
     name: &'p [u8],
     hash: u64,
@@ -37,6 +41,9 @@ impl Tree {
             self.start_at_common_ancestor(group, lookups, parent_cache);
             while lookups.iter().any(|lookup| lookup.rest.is_some()) {
                 self.descend_one_level(lookups);
+            }
+            for lookup in lookups.iter().filter(|lookup| lookup.slot != NONE) {
+                black_box(self.slots.content(self.slots.get(lookup.slot)).data_length());
             }
             nodes.extend(lookups.iter().map(|it| (it.slot != NONE).then(|| self.node(it.slot))));
         }
@@ -66,25 +73,42 @@ impl Tree {
         }
     }
 
-    /// Each loop starts the loads whose results the next one needs. `black_box` keeps the compiler
-    /// from removing them.
-    fn descend_one_level(&self, lookups: &mut [Lookup<'_>]) {
+    /// Each loop starts the loads whose results the next one needs. Where the address is not at
+    /// hand, a short loop reads the value, and `black_box` keeps the compiler from removing that.
+    fn descend_one_level<'p>(&'p self, lookups: &mut [Lookup<'p>]) {
         for lookup in lookups.iter_mut() {
             let Some(rest) = lookup.rest else { continue };
             lookup.name = rest.split(|byte| *byte == b'/').next().unwrap_or_default();
             lookup.hash = self.hash(lookup.slot, lookup.name);
             self.table.touch(lookup.hash);
+            lookup.names = self.slots.extra(lookup.slot).map(|extra| &extra.children);
+            if let Some(names) = lookup.names {
+                prefetch(names);
+            }
         }
 
         for lookup in lookups.iter_mut().filter(|lookup| lookup.rest.is_some()) {
             lookup.candidate = self.table.find(lookup.hash, |_| true);
-            black_box(lookup.candidate.map(|slot| self.slots.get(slot).extra));
+            if let Some(slot) = lookup.candidate {
+                // A record may span two cache lines.
+                let record = self.slots.get(slot);
+                prefetch(&record.czxid);
+                prefetch(&record.extra);
+            }
+        }
+
+        for lookup in lookups.iter().filter(|lookup| lookup.rest.is_some()) {
+            if let Some((names, slot)) = lookup.names.zip(lookup.candidate)
+                && let record = self.slots.get(slot)
+                && record.parent == lookup.slot
+            {
+                black_box(names.name(record.name).len());
+            }
         }
 
         for lookup in lookups.iter_mut() {
             let Some(rest) = lookup.rest else { continue };
-            let names = self.slots.extra(lookup.slot).map(|extra| &extra.children);
-            let child = names.zip(lookup.candidate).and_then(|(names, candidate)| {
+            let child = lookup.names.zip(lookup.candidate).and_then(|(names, candidate)| {
                 if self.slots.is_child(candidate, lookup.slot, names, lookup.name) {
                     Some(candidate)
                 } else {
@@ -94,12 +118,6 @@ impl Tree {
 
             lookup.slot = child.unwrap_or(NONE);
             lookup.rest = rest.get(lookup.name.len() + 1..).filter(|_| child.is_some());
-            if let Some(slot) = child {
-                black_box(match lookup.rest {
-                    Some(_) => self.slots.extra(slot).map_or(0, |extra| extra.children.bytes()),
-                    None => self.slots.content(self.slots.get(slot)).data_length(),
-                });
-            }
         }
     }
 }

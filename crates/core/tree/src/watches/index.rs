@@ -14,12 +14,11 @@
 //!
 //! A *front* is the state of one client I/O thread, which has its own watch table.
 
+use super::key_table::KeyTable;
 use super::{hash, parent};
 use crate::txn::change::Change;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, SeededState};
-use std::collections::hash_map::Entry;
-use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
 
@@ -69,7 +68,7 @@ struct Shard(Mutex<Paths>);
 #[derive(Debug, Default)]
 struct Paths {
     /// The front that watches each path, or [`SEVERAL`].
-    fronts: HashMap<Key, u8>,
+    fronts: KeyTable,
     /// The set of fronts for each key that is marked [`SEVERAL`]. A key stays here until no front
     /// watches it.
     sets: HashMap<Key, u64>,
@@ -84,28 +83,13 @@ struct Paths {
     overlap_count: usize,
 }
 
-/// The 54 bits of a path's hash that do not select the shard, and two bits for the [`Kind`]. With a
-/// front's number, a table entry takes eight bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Key([u8; 7]);
+/// The 54 bits of a path's hash that do not select the shard, below two bits for the [`Kind`].
+type Key = u64;
 
-impl Key {
-    #[inline]
-    fn new(kind: Kind, hash: u64) -> Self {
-        // Replace the two lowest bits of the hash with the kind, which goes on top. The lowest byte
-        // of the result selects the shard (see `lock_shard`), so the key need not store it.
-        let [_shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
-        Self(key)
-    }
-}
-
-impl Hash for Key {
-    #[inline]
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let mut word = [0; 8];
-        word[..7].copy_from_slice(&self.0);
-        state.write_u64(u64::from_le_bytes(word));
-    }
+#[inline]
+fn key_of(kind: Kind, hash: u64) -> Key {
+    // The kinds count from 1, because a `KeyTable` has no key 0.
+    hash >> 10 | (kind as u64 + 1) << 54
 }
 
 impl Default for WatchIndex {
@@ -194,6 +178,12 @@ impl WatchIndex {
         }
     }
 
+    /// Starts to load the entries of a path into the CPU's cache. Its kinds share their place.
+    pub(super) fn touch(&self, hash: u64) {
+        let (paths, key) = self.lock_shard(Kind::Data, hash);
+        paths.fronts.touch(key);
+    }
+
     #[inline]
     fn active(&self, kind: Kind) -> u64 {
         self.active[kind as usize].load(Relaxed)
@@ -215,7 +205,7 @@ impl WatchIndex {
     /// in the same shard.
     fn lock_shard(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
         let shard = (hash >> 2) as u8;
-        (self.shards[usize::from(shard)].lock(), Key::new(kind, hash))
+        (self.shards[usize::from(shard)].lock(), key_of(kind, hash))
     }
 }
 
@@ -238,27 +228,22 @@ impl Paths {
             Kind::Child => Kind::Data,
             Kind::Descendants => return false,
         };
-        self.counts[other as usize] > 0 && self.fronts.contains_key(&Key::new(other, hash))
+        self.counts[other as usize] > 0 && self.fronts.get(key_of(other, hash)).is_some()
     }
 
     /// Returns the set of fronts that have the key.
     fn get(&self, key: Key) -> u64 {
-        match self.fronts.get(&key) {
+        match self.fronts.get(key) {
             None => 0,
-            Some(&SEVERAL) => self.sets[&key],
+            Some(SEVERAL) => self.sets[&key],
             Some(front) => 1 << front,
         }
     }
 
     /// Registers a front under a key. Returns true if no front had the key before.
     fn add(&mut self, key: Key, front: u8) -> bool {
-        let before = match self.fronts.entry(key) {
-            Entry::Occupied(mut entry) => entry.insert(SEVERAL),
-            Entry::Vacant(entry) => {
-                entry.insert(front);
-                return true;
-            }
-        };
+        let Some(before) = self.fronts.insert(key, front) else { return true };
+        self.fronts.insert(key, SEVERAL);
 
         // If `before` was already `SEVERAL`, the set exists. Otherwise `before` is the only front
         // so far.
@@ -283,18 +268,13 @@ impl Paths {
             if *set != 0 {
                 return false;
             }
-            remove_and_shrink(&mut self.sets, key);
+            self.sets.remove(&key);
+            if self.sets.capacity() > MIN_CAPACITY.max(self.sets.len() * 8) {
+                self.sets.shrink_to(self.sets.len() * 2);
+            }
         }
-        remove_and_shrink(&mut self.fronts, key);
+        self.fronts.remove(key);
         true
-    }
-}
-
-/// Removes a key, and shrinks the map if less than an eighth of its capacity is in use.
-fn remove_and_shrink<V>(map: &mut HashMap<Key, V>, key: Key) {
-    map.remove(&key);
-    if map.capacity() > MIN_CAPACITY.max(map.len() * 8) {
-        map.shrink_to(map.len() * 2);
     }
 }
 
@@ -304,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_hash_collision_hides_no_watch() {
-        let (mut paths, key) = (Paths::default(), Key([7; 7]));
+        let (mut paths, key) = (Paths::default(), 7);
         assert_eq!([1, 1, 2].map(|front| paths.add(key, front)), [true, false, false]);
         let left = [1, 2, 1].map(|front| (paths.remove(key, front), paths.get(key)));
         assert_eq!(left, [(false, 0b110), (false, 0b010), (true, 0)]);
