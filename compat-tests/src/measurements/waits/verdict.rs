@@ -72,18 +72,6 @@ const EXCEPTIONS: &[Exception] = &[
         guarantee: "bounded lock holds: 128 reads between writes",
     },
     Exception {
-        operations: &["40 x (write, 100 kB read)"],
-        applies_to: |_| true,
-        limit: Limit::Commits(3.0),
-        guarantee: "bounded memory: 2 MiB of reads between writes",
-    },
-    Exception {
-        operations: &["20 x (write, 300 kB read)"],
-        applies_to: |_| true,
-        limit: Limit::Commits(4.0),
-        guarantee: "bounded memory: 2 MiB of reads between writes",
-    },
-    Exception {
         operations: &["leader killed", "leader stopped"],
         applies_to: |_| true,
         // Three for the epoch and one for the write. ZooKeeper's observers can wait for fewer.
@@ -93,16 +81,16 @@ const EXCEPTIONS: &[Exception] = &[
     Exception {
         operations: &["rejoin"],
         applies_to: |_| true,
-        // One each for the directory, the snapshot, the logs and the write. Two each for the
-        // rewritten log and the new log.
-        limit: Limit::Fsyncs(8.0),
+        // One each for the existing files, the rewritten log, the new log and the write. Two more
+        // if the start must update `oxkeeper.epochs`.
+        limit: Limit::Fsyncs(6.0),
         guarantee: "a server votes and acknowledges only with durable files",
     },
     Exception {
         operations: &["rejoin"],
         applies_to: |row| row.role == Role::Leader,
-        // The second directory and its marker file add five, and so does the new epoch.
-        limit: Limit::Fsyncs(18.0),
+        // To the usual four, `oxkeeper.logdir` adds one, and the new epoch five.
+        limit: Limit::Fsyncs(10.0),
         guarantee: "as for a follower; a missing log disk and corrupt epochs are detected",
     },
 ];
@@ -206,15 +194,15 @@ mod tests {
     #[test]
     fn only_a_rejoining_leader_may_need_the_fsyncs_of_a_new_epoch() {
         let fails = |name, ours| compare(name, [9.0, 4.0], ours).verdict().is_failure();
-        assert!(!fails("dataLogDir/rejoin/leader", [9.0, 18.0]));
-        assert!(fails("dataLogDir/rejoin/leader", [9.0, 19.0]));
-        assert!(fails("3 voters/rejoin/follower", [9.0, 9.0]));
+        assert!(!fails("dataLogDir/rejoin/leader", [9.0, 10.0]));
+        assert!(fails("dataLogDir/rejoin/leader", [9.0, 11.0]));
+        assert!(fails("3 voters/rejoin/follower", [9.0, 7.0]));
     }
 
     #[test]
     fn a_commit_takes_two_round_trips_only_through_a_learner() {
         let fails = |role: &str, ours| {
-            let name = format!("3 voters/40 x (write, 100 kB read)/{role}");
+            let name = format!("3 voters/200 x (write, read)/{role}");
             compare(&name, [1.0, 1.0], ours).verdict().is_failure()
         };
         assert!(!fails("observer", [6.0, 3.0]));
