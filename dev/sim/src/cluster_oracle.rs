@@ -118,8 +118,9 @@ impl MemberState {
         if (self.is_adopting && self.old.is_some()) || recovery.is_incomplete {
             return;
         }
+        // A history without a transaction ends with 0, or with -1 once `snapshot.0` is lost.
         assert!(
-            recovery.last >= self.durable,
+            recovery.last.max(Zxid::ZERO) >= self.durable,
             "member {member}: {} was durable, and its history ends with {}",
             self.durable,
             recovery.last
