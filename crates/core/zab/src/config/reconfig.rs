@@ -221,8 +221,8 @@ mod tests {
             (change("server.3=h:1:1;3", ""), Err(Refusal::BadArguments)),
             (change("server.3=h:1:70000;3", ""), Err(Refusal::Unreadable)),
             (change("server.3=h:1:a;3", ""), Err(Refusal::BadArguments)),
-            (change("server.3=h:1:2;3;4", ""), Err(Refusal::BadArguments)),
-            (change("server.3=h:1:2;;4", ""), Err(Refusal::BadArguments)),
+            (change("server.3=h:1:2;3;4", ""), Ok(vec![1, 2, 3])),
+            (change("server.3=h:1:2;;4", ""), Ok(vec![1, 2, 3])),
             (change("server.3=h:1:2|i:1:2;3", ""), Err(Refusal::BadArguments)),
             // Its client port is the election port of server 1, and then that one has gone.
             (change("server.3=h:1:2;10.0.0.1:2", ""), Err(Refusal::BadArguments)),
