@@ -68,6 +68,7 @@ pub(super) struct HandoffState {
     #[serde(rename = "replaced")]
     pub replaced_data: Option<(u64, i64, Vec<String>)>,
     /// The restore point of this server, if a leader's other data has replaced that state.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub undone_restore: Option<i64>,
     /// Whether the reader of the server's log has stopped in the middle of a line.
     #[serde(rename = "unfinished_line", default)]
