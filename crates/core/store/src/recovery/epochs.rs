@@ -353,10 +353,10 @@ impl EpochFiles {
         }
 
         // 5. Record the logs. Missing ones may be the reason why the member is new, so that
-        // evidence must stay until step 2 is durable. A record that is still true is left to the
+        // evidence must stay until step 2 is durable. A record that is current is left to the
         // first append, so that a member rejoins sooner.
         if let Some(log_directory) = &self.log_directory
-            && !log_directory.is_still_true(logged.snapshot_zxid, logged.last.zxid)?
+            && !log_directory.is_current(logged.last.zxid)?
         {
             self.record_logs(logged)?;
         }

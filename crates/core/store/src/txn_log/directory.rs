@@ -32,7 +32,7 @@
 //! |---|---|---|
 //! | none | no log yet | at a start without logs; before replaced data is moved aside; after a repair that covers all logs |
 //! | `open Z` | `log.Z` exists; the last zxid is unknown | after the first log fsync of a run or repair (even with `forceSync=no`), before the acknowledgement |
-//! | `closed Z E` | `log.Z` exists; the last zxid is E | at startup, unless a member finds the old record still true; at a clean shutdown; before truncation; after replacement |
+//! | `closed Z E` | `log.Z` exists; the last zxid is E | at startup, unless a member's record already names the newest log; at a clean shutdown; before truncation; after replacement |
 //! | `restored S T` | `snapshot.S` was restored at time T | by `oxkeeper restore`, even without `dataLogDir` |
 //!
 //! `oxkeeper.logdir` records only the first log of a run, so log rolls never wait for the snapshot
@@ -444,9 +444,9 @@ impl LogDirectory {
         }
     }
 
-    /// Returns whether the record is still true of the history that a start has found. `snapshot`
-    /// is the zxid of the loaded snapshot, and `end` the last zxid.
-    pub(crate) fn is_still_true(&self, snapshot: Zxid, end: Zxid) -> io::Result<bool> {
+    /// Returns whether the record names the newest log of a history that ends with `end`. One that
+    /// names an earlier log would not show the loss of the later ones.
+    pub(crate) fn is_current(&self, end: Zxid) -> io::Result<bool> {
         let Stored::Valid(record) = self.record() else { return Ok(false) };
         let log = match record.logs {
             LogState::Open(log) => log,
@@ -454,8 +454,8 @@ impl LogDirectory {
             _ => return Ok(false),
         };
 
-        let is_missing = missing_log(LogState::Open(log), &self.logs()?, snapshot).is_some();
-        Ok(!is_missing && record.directories == self.absolute_directories()?)
+        Ok(self.logs()?.last() == Some(&log)
+            && record.directories == self.absolute_directories()?)
     }
 
     /// Records the logs with which a start continues, and the last zxid of its history.

@@ -138,7 +138,7 @@ fn missing_logs_are_noticed_after_any_kind_of_stop() {
 }
 
 #[test]
-fn a_member_keeps_a_true_record_until_its_first_append() {
+fn a_member_keeps_a_record_of_its_newest_log_until_its_first_append() {
     let record = |disk: &SimDisk| disk.read(&Path::new(DATA).join(names::LOG_DIRECTORY)).unwrap();
     let start_member = |disk: &SimDisk, at: &Directories| {
         let store = open(disk, at).unwrap();
@@ -156,9 +156,12 @@ fn a_member_keeps_a_true_record_until_its_first_append() {
         }
         drop((log, store));
 
-        let before = record(&disk);
         drop(start_member(&disk, &default_directories()));
-        assert_eq!(record(&disk), before);
+        let before = record(&disk);
+        let shortened = disk.fork();
+        move_files(&shortened, LOGS, "log.b", "/away");
+        assert!(String::from_utf8_lossy(&before).contains("\nclosed b 14\n"));
+        assert_eq!(start_member(&shortened, &default_directories()).0, Standing::Gap);
 
         let unmounted = disk.fork();
         move_files(&unmounted, LOGS, "", "/away");
@@ -172,6 +175,10 @@ fn a_member_keeps_a_true_record_until_its_first_append() {
         assert_ne!(record(&moved), before, "the record has the old path");
 
         write(&start_member(&disk, &default_directories()).1, 21..=30, true).unwrap();
+        let before = record(&disk);
+        drop(start_member(&disk, &default_directories()));
+        assert_eq!(record(&disk), before);
+
         move_files(&disk, LOGS, "log.15", "/away");
         assert_eq!(start_member(&disk, &default_directories()).0, Standing::Gap);
     }
