@@ -2,6 +2,7 @@
 
 use crate::common::{directories, log_each, shared, start, write_snapshot};
 use oxkeeper_proto::{Mark, Standing, Zxid};
+use oxkeeper_store::disk::OpenMode;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
@@ -69,6 +70,17 @@ fn a_run_that_continues_one_without_a_record_keeps_its_label() {
         disk.set_capacity(Some(disk.used_bytes()));
         assert_eq!(discard(&shared(&disk), &directories(), Remains::Gap).unwrap(), "discarded-1");
     }
+}
+
+#[test]
+fn new_data_gets_a_new_label_even_if_the_old_had_no_epoch() {
+    let disk = member();
+    let directory = directories().snapshots();
+    for name in ["snapshot.50", "log.51"] {
+        let aside = directory.join(format!("oxkeeper.aside.{name}.discarded-1"));
+        disk.open(&aside, OpenMode::Create).unwrap();
+    }
+    assert_eq!(discard(&shared(&disk), &directories(), Remains::Gap).unwrap(), "discarded-2");
 }
 
 #[test]
