@@ -24,6 +24,10 @@ fn stopped(size: usize, options: &str) -> Ensemble {
         ensemble.configure(id, size, options);
         ensemble.spawn(id);
     }
+    // A member that joins later gets a snapshot, and does not log the znode.
+    for id in 1..=size {
+        ensemble.expect(id, "srvr", "Mode: ");
+    }
     ensemble.create(1, "/kept");
     for id in 1..=size {
         ensemble.wait_until_logged(id, "/kept");
@@ -211,6 +215,11 @@ fn a_zookeeper_survivor_without_its_logs_is_refused() {
     fs::rename(data.join("log.100000001"), logs.join("log.100000001")).unwrap();
     fs::remove_file(data.join("oxkeeper.epochs")).unwrap();
     copy_to_source(&ensemble, 1);
+
+    let source = ensemble.directory.path().join("source/version-2");
+    fs::copy(source.join("snapshot.0"), source.join("snapshot.100000000")).unwrap();
+    run(&ensemble, 1, "backup --from ../source --to ../backup --once", 2, "has a dataLogDir");
+    fs::remove_file(source.join("snapshot.100000000")).unwrap();
 
     run(&ensemble, 1, RESTORE, 1, "pass it with --from-log-dir");
     run(&ensemble, 1, &format!("{RESTORE} --from-log-dir ../source/logs"), 0, "zxid 0x1000");

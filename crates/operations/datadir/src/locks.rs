@@ -1,6 +1,8 @@
 //! Keeps a server out of its directories while a tool replaces their data.
 
 use crate::Failure;
+use oxkeeper_kernel::create;
+use oxkeeper_kernel::files::directory_of;
 use oxkeeper_store::disk::Lock;
 use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{Directories, DiskRef, names};
@@ -35,6 +37,8 @@ impl Locks {
         let mut files = Vec::new();
         for directory in BTreeSet::from([directories.snapshots(), directories.logs()]) {
             let to_failure = |error| Failure::of_file(&directory, &error);
+            create::directories(directory_of(&directory), create::OPEN_DIRECTORY_MODE)
+                .map_err(to_failure)?;
             disk.create_directories(&directory).map_err(to_failure)?;
 
             let path = directory.join(names::LOCK);

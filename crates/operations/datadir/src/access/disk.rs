@@ -88,10 +88,10 @@ impl Disk for CopyDisk {
             return Ok(());
         }
 
-        // A backup has copies beside its `version-2` too. Other parents hold none, and other users
-        // may need to pass through them, or read `myid`.
+        // The parent of a `version-2` is a data directory too. Other parents hold no copies, and
+        // other users may need to pass through them.
         let parent = directory_of(directory);
-        if directory.ends_with(names::VERSION_DIRECTORY) && self.owner == Owner::Caller {
+        if directory.ends_with(names::VERSION_DIRECTORY) {
             self.create_directories(parent)?;
         } else {
             self.create_with_mode(parent, 0o755)?;

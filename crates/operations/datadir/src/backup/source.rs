@@ -93,7 +93,9 @@ pub(crate) fn snapshots_without_logs(
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
     let mut snapshots: BTreeSet<Zxid> = snapshots.collect();
     // A restored standalone server begins its epoch with a snapshot, to which no log leads.
-    if snapshots.len() > 1 && snapshots.last().is_some_and(|zxid| zxid.counter() == 0) {
+    let is_zookeeper_member = has_file(names::CURRENT_EPOCH) && !has_file(names::EPOCH_RECORD);
+    let begins_epoch = snapshots.last().is_some_and(|zxid| zxid.counter() == 0);
+    if snapshots.len() > 1 && begins_epoch && !is_zookeeper_member {
         snapshots.pop_last();
     }
     Ok(snapshots.len())

@@ -218,8 +218,7 @@ impl Rebuild<'_> {
         }
 
         // ZooKeeper does not update the record, and may have replaced the history.
-        let recorded =
-            Some(&self.files.record.epoch_starts).filter(|_| !self.files.has_zookeeper_run);
+        let recorded = (!self.files.has_zookeeper_run).then_some(&self.files.record.epoch_starts);
         recorded.cloned().unwrap_or_default().joined(snapshot, EpochStarts::default())
     }
 
