@@ -14,10 +14,15 @@ else
 fi
 
 # Only the program reads zoo.cfg. This sets dataDir and dataLogDir.
-dataDir=""
+dataDir="" dataLogDir=""
 if [ -e "$ZOOCFG" ] || [ ! -d "$1" ]; then
   located="$("$OXKEEPER" locate -- "$ZOOCFG")" || exit 1
   eval "$located"
+fi
+
+# One of the two configured directories stands for both.
+if [ -n "$dataLogDir" ] && [ ! -d "$2" ] && { [ "$1" -ef "$dataDir" ] || [ "$1" -ef "$dataLogDir" ]; }; then
+  shift
 fi
 
 # The snapshots of another server must not decide about the logs of the configured one.

@@ -99,9 +99,10 @@ impl Process {
         wanted.is_some() && self.descriptors().any(|descriptor| identity(&descriptor) == wanted)
     }
 
-    /// Returns the paths of its open files, as the process sees them.
+    /// Returns the paths of its open regular files, as the process sees them.
     pub fn open_files(&self) -> impl Iterator<Item = PathBuf> {
-        let existing = |link: &PathBuf| link.metadata().is_ok_and(|file| file.nlink() > 0);
+        let existing =
+            |link: &PathBuf| link.metadata().is_ok_and(|it| it.is_file() && it.nlink() > 0);
         self.descriptors().filter(existing).filter_map(|link| link.read_link().ok())
     }
 
