@@ -20,9 +20,14 @@ use oxkeeper_compat_tests::servers::tools::run;
 use oxkeeper_compat_tests::support::paths::workspace;
 use oxkeeper_testkit::launcher::{Process, log_tail};
 
-/// Returns the commands of a section in order.
+/// Returns the commands of a section of the page on backups.
 fn commands(section: &str) -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("docs/operate/backup.md")).expect("the page");
+    commands_of("docs/operate/backup.md", section)
+}
+
+/// Returns the commands of a section in order.
+fn commands_of(page: &str, section: &str) -> Vec<String> {
+    let page = fs::read_to_string(workspace().join(page)).expect("the page");
     let begin =
         page.find(&format!("\n## {section}\n")).unwrap_or_else(|| panic!("{section} is gone")) + 4;
     let end = page[begin..].find("\n## ").map_or(page.len(), |length| begin + length);
@@ -360,36 +365,26 @@ fn documented_procedure_restores_an_ensemble() {
     for is_new in [false, true] {
         let backup_command = commands("Back up")[0].clone();
         run_command(&backup_command, &ensemble.members[1].server.configuration(), &backup, 0);
-        for command in commands("Restore an ensemble") {
-            match command.as_str() {
-                "systemctl stop oxkeeper" => {
-                    for index in ensemble.all_members() {
-                        ensemble.terminate(index);
-                        if is_new {
-                            ensemble.remove_data(index);
-                        }
-                    }
-                }
-                "systemctl start oxkeeper" => ensemble.start_all(),
-                _ => {
-                    let output = ensemble.all_members().into_iter().map(|index| {
-                        let output = run_command(
-                            &command,
-                            &ensemble.members[index].server.configuration(),
-                            &backup,
-                            restore_zxid,
-                        );
-                        output.lines().next().unwrap_or_default().to_owned()
-                    });
-                    let output: Vec<String> = output.collect();
-                    assert!(
-                        output[0].starts_with("zxid")
-                            && output.iter().all(|line| *line == output[0]),
-                        "{output:?}"
-                    );
-                }
+        for index in ensemble.all_members() {
+            ensemble.terminate(index);
+            if is_new {
+                ensemble.remove_data(index);
             }
         }
+
+        let steps = commands_of("docs/runbooks/recover.md", "Rebuild the ensemble");
+        let restore = steps.iter().find(|it| it.ends_with("--move-aside")).expect("a command");
+        let restore = restore.replace("/source", "/backup") + " --to-zxid 0x2a";
+        let mut expectation = String::new();
+        for index in ensemble.all_members() {
+            let configuration = ensemble.members[index].server.configuration();
+            let command = format!("{restore} {expectation}");
+            let output = run_command(&command, &configuration, &backup, restore_zxid);
+            let printed = output.lines().find_map(|line| line.split_once(" --expect "));
+            expectation = format!("--expect {}", printed.expect("a fingerprint").1);
+        }
+        ensemble.start_all();
+
         let name = if is_new { "new" } else { "old" };
         for index in ensemble.all_members() {
             assert_eq!(

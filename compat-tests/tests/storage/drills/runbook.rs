@@ -48,7 +48,7 @@ pub(super) fn recover(cluster: &mut Cluster) {
     });
 }
 
-/// "Restore an ensemble" in backup.md. Leaves the servers stopped.
+/// Restores every member from the last backup. Leaves the servers stopped.
 pub(super) fn restore_all(cluster: &mut Cluster, options: RestoreOptions) {
     cluster.stop_all();
     let (path, contents) = cluster.latest_backup();
