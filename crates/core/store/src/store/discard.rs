@@ -163,13 +163,15 @@ impl Files {
             self.aside.contains(&aside_name(&name, &previous))
         });
         // On a full disk, an interrupted run has left no record. It sets the snapshots aside before
-        // the logs, and `currentEpoch` last.
+        // the other files, and `currentEpoch` last.
         let has_set_aside = |kind: &str| {
             let prefix = format!("{}{kind}", names::ASIDE_PREFIX);
             self.aside.iter().any(|name| name.starts_with(&prefix) && name.ends_with(&previous))
         };
-        let has_new_data = has_set_aside("log.") && !self.snapshots.is_empty();
-        let is_unfinished = !has_set_aside(CURRENT_EPOCH) && !has_new_data;
+        let is_past_snapshots = has_set_aside("log.") || has_set_aside(names::RESTORE_MARKER);
+        let has_new_data = is_past_snapshots && !self.snapshots.is_empty();
+        let is_unfinished =
+            !self.aside.contains(&aside_name(CURRENT_EPOCH, &previous)) && !has_new_data;
         if (is_continued || is_unfinished) && free > 1 && !collides {
             previous
         } else {

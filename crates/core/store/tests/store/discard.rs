@@ -65,6 +65,8 @@ fn a_run_that_continues_one_without_a_record_keeps_its_label() {
     let directory = directories().snapshots();
     let aside = "oxkeeper.aside.snapshot.0.discarded-1";
     disk.rename(&directory.join("snapshot.0"), &directory.join(aside)).unwrap();
+    let temporary = directory.join("oxkeeper.aside.currentEpoch.tmp.discarded-1");
+    disk.open(&temporary, OpenMode::Create).unwrap();
 
     for _ in 0..2 {
         disk.set_capacity(Some(disk.used_bytes()));
@@ -74,13 +76,15 @@ fn a_run_that_continues_one_without_a_record_keeps_its_label() {
 
 #[test]
 fn new_data_gets_a_new_label_even_if_the_old_had_no_epoch() {
-    let disk = member();
-    let directory = directories().snapshots();
-    for name in ["snapshot.50", "log.51"] {
-        let aside = directory.join(format!("oxkeeper.aside.{name}.discarded-1"));
-        disk.open(&aside, OpenMode::Create).unwrap();
+    for other in ["log.51", names::RESTORE_MARKER] {
+        let disk = member();
+        let directory = directories().snapshots();
+        for name in ["snapshot.50", other] {
+            let aside = directory.join(format!("oxkeeper.aside.{name}.discarded-1"));
+            disk.open(&aside, OpenMode::Create).unwrap();
+        }
+        assert_eq!(discard(&shared(&disk), &directories(), Remains::Gap).unwrap(), "discarded-2");
     }
-    assert_eq!(discard(&shared(&disk), &directories(), Remains::Gap).unwrap(), "discarded-2");
 }
 
 #[test]
