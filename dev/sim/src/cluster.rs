@@ -32,6 +32,7 @@ mod slow_links;
 mod stuck_requests;
 mod stuck_runs;
 
+pub use self::quiet_phase::Experiment;
 pub use self::report::{ClusterReport, Counter};
 pub use self::scaling::Scaling;
 
@@ -115,6 +116,8 @@ pub struct Scenario {
     pub rollbacks: bool,
     /// Whether members run under memory pressure and rate limits, with varying numbers of reactors.
     pub overload: bool,
+    /// The experiment after the faults; drawn from the seed if not given.
+    pub experiment: Option<Experiment>,
 }
 
 impl Scenario {
@@ -133,6 +136,7 @@ impl Scenario {
             reloads: reloads::has_reloads(seed),
             rollbacks: Rollbacks::applies_to(seed),
             overload: crate::overload::applies_to(seed),
+            experiment: None,
         }
     }
 }

@@ -109,7 +109,7 @@ mod torn_checksum;
 mod trace;
 mod wrong_tree;
 
-pub use cluster::{Cluster, ClusterReport, Counter, FaultLog, Scaling, Scenario};
+pub use cluster::{Cluster, ClusterReport, Counter, Experiment, FaultLog, Scaling, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
 pub use model::ClickHouseCounts;
 pub use random::Random;

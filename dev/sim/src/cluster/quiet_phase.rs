@@ -17,6 +17,8 @@ const MAX_LEASE_AGE_MS: u64 = 10_000;
 const MAX_PAUSE_MS: u64 = 500;
 /// How long one bad link is watched, if syncLimit permits.
 const BAD_LINK_MS: u64 = 3000;
+/// Roles that still change after this long never settle.
+const MAX_SETTLE_MS: u64 = 10 * SETTLE_MS;
 /// A silent leader has a successor by then: 700 ms of silence, and an election.
 pub(super) const FAILOVER_BOUND_MS: u64 = 1500;
 /// A leadership transfer is over by then.
@@ -27,7 +29,7 @@ const MAX_TURNS: usize = 400;
 
 /// What is observed in one run.
 #[derive(Clone, Copy, Debug)]
-enum Experiment {
+pub enum Experiment {
     /// One member is paused for a moment.
     Pause,
     /// All members stand still at once, as virtual machines of one host.
@@ -96,7 +98,8 @@ impl Cluster {
     /// Makes one experiment after the ensemble has recovered from all faults.
     pub(super) fn run_quiet_phase(&mut self) {
         let mut random = Random::new(self.scenario.seed ^ 0x0051_1e4c_e000);
-        let experiment = Experiment::ALL[random.below(Experiment::ALL.len() as u64) as usize];
+        let drawn = Experiment::ALL[random.below(Experiment::ALL.len() as u64) as usize];
+        let experiment = self.scenario.experiment.unwrap_or(drawn);
         // An aborted experiment proves nothing.
         if self.run_experiment(experiment, &mut random).is_err() {
             self.report.note_excuse(Counter::QuietPhaseAborted);
@@ -133,7 +136,14 @@ impl Cluster {
         // A member may first have to notice that its link has died before, and find the leader
         // again.
         let mut role_count = None;
+        let limit_ms = self.now.mono_ms + MAX_SETTLE_MS;
         while role_count.replace(self.role_count) != Some(self.role_count) {
+            assert!(
+                self.now.mono_ms < limit_ms,
+                "seed {}: roles keep changing without faults: {}",
+                self.scenario.seed,
+                self.describe_members()
+            );
             self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
         }
 

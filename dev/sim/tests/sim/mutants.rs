@@ -10,7 +10,7 @@
 #![cfg(debug_assertions)]
 
 use oxkeeper_proto::{Mutant, mutant};
-use oxkeeper_sim::{Cluster, ClusterFaults, FaultKind, Scenario};
+use oxkeeper_sim::{Cluster, ClusterFaults, Experiment, FaultKind, Scenario};
 use oxkeeper_testkit::is_soak;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -36,12 +36,20 @@ fn hint(mutant: Mutant) -> Option<u64> {
 fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
     let mut faults = ClusterFaults::default();
     let rates: &[(FaultKind, u64)] = match mutant {
-        Mutant::OwnerForgotten => {
+        Mutant::OwnerForgotten | Mutant::ReturnNotAwaited => {
             &[(FaultKind::StuckRequests, 100), (FaultKind::ConnectionReset, 2000)]
         }
         Mutant::SyncNotConfirmed => &[(FaultKind::Isolation, 200)],
         Mutant::PostponedByTicks => &[(FaultKind::Pause, 300)],
-        Mutant::TailPartlyRewritten => &[(FaultKind::FsyncError, 200), (FaultKind::PowerCut, 400)],
+        Mutant::TailPartlyRewritten | Mutant::SyncRetried => {
+            &[(FaultKind::FsyncError, 200), (FaultKind::PowerCut, 400)]
+        }
+        Mutant::SnapshotNotCut => {
+            &[(FaultKind::Isolation, 150), (FaultKind::JavaRun, 100), (FaultKind::Kill, 400)]
+        }
+        Mutant::HandedOverEarly => {
+            &[(FaultKind::LeadershipTransfer, 100), (FaultKind::SlowDisk, 200)]
+        }
         Mutant::KeptOverSnapshot => &[(FaultKind::ConnectionReset, 150)],
         Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::FileReplacement, 60)],
         Mutant::StaleReportCounts => &[(FaultKind::Partition, 100), (FaultKind::SlowDisk, 150)],
@@ -61,6 +69,14 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
         faults.0[*kind as usize] = *steps;
     }
     Some(faults)
+}
+
+/// Returns the only experiment that can expose a mutant, if the seeds would draw it too seldom.
+fn experiment_for(mutant: Mutant) -> Option<Experiment> {
+    match mutant {
+        Mutant::GrantWithoutQuorum => Some(Experiment::Partition),
+        _ => None,
+    }
 }
 
 /// Returns the ensemble in which to search for a mutant.
@@ -84,6 +100,7 @@ fn cluster_for(mutant: Mutant, seed: u64) -> Cluster {
         deletes_live_files: mutant == Mutant::RepairNotSynced,
         reloads,
         rollbacks,
+        experiment: experiment_for(mutant),
         ..Scenario::new(seed)
     })
 }
@@ -150,7 +167,7 @@ fn search(mutant: Mutant, invariant: &str) -> Result<u64, String> {
 }
 
 #[test]
-#[ignore = "long: cargo xtask test runs it"]
+#[ignore = "long: CI runs it"]
 fn simulator_detects_every_mutant() {
     let only = std::env::var("OXKEEPER_MUTANT").ok();
     let selected: Vec<_> = Mutant::ALL
@@ -201,43 +218,55 @@ mod fault_profiles {
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_frequent_client_failovers() {
         assert_profile_passes(Mutant::OwnerForgotten);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_file_loss_kills_and_partitions() {
         assert_profile_passes(Mutant::GapVotes);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_file_loss_and_killed_snapshot_senders() {
         assert_profile_passes(Mutant::SnapKeptInMemory);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_frequent_connection_resets() {
         assert_profile_passes(Mutant::KeptOverSnapshot);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_partitions_and_slow_disks() {
         assert_profile_passes(Mutant::StaleReportCounts);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
+    fn invariants_hold_when_zookeeper_snapshots_uncommitted_writes() {
+        assert_profile_passes(Mutant::SnapshotNotCut);
+    }
+
+    #[test]
+    #[ignore = "long: CI runs it"]
+    fn invariants_hold_under_frequent_leadership_transfers() {
+        assert_profile_passes(Mutant::HandedOverEarly);
+    }
+
+    #[test]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_frequent_rollbacks() {
         assert_profile_passes(Mutant::RangeReopened);
     }
 
     #[test]
-    #[ignore = "long: cargo xtask test runs it"]
+    #[ignore = "long: CI runs it"]
     fn invariants_hold_under_failed_fsyncs_and_power_cuts() {
         assert_profile_passes(Mutant::TailPartlyRewritten);
     }
