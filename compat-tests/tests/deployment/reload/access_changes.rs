@@ -229,3 +229,24 @@ fn watch_that_is_restored_before_the_login_fires_after_a_reload_and_the_login() 
     client.add_digest_auth("alice:secret");
     assert_eq!(events_after_sync(&mut client), [(NODE_DATA_CHANGED, "/vault".to_owned())]);
 }
+
+#[test]
+fn event_that_waits_for_a_login_keeps_its_acl_across_a_reload() {
+    let Standalone { server, .. } = &Standalone::start(|options| options);
+    let mut owner = connect_with_digest(server.address(), "alice:secret");
+    let created = owner.call_ok(&request::create_acl("/vault", &[acl(31, "auth", "")]));
+    let restore_watch = || {
+        let mut client = connect(server.address());
+        client.call_ok(&request::set_watches(created.zxid, &[&["/vault"], &[], &[]]));
+        client
+    };
+    let (mut alice, mut bob) = (restore_watch(), restore_watch());
+    owner.call_ok(&request::set_data("/vault", Some(b"new"), -1));
+    owner.call_ok(&request::set_acl("/vault", &[acl(31, "world", "anyone")], -1));
+
+    reload(server);
+    alice.add_digest_auth("alice:secret");
+    assert_eq!(events_after_sync(&mut alice), [(NODE_DATA_CHANGED, "/vault".to_owned())]);
+    bob.add_digest_auth("bob:secret");
+    assert_eq!(events_after_sync(&mut bob), []);
+}

@@ -6,8 +6,10 @@
 //! first, and a later change of the ACL reveals nothing.
 
 use crate::wire::frame;
+use crate::wire::handoff::Paths;
 use oxkeeper_auth::{Identity, PermissionCache, Schemes};
-use oxkeeper_proto::{AclList, EventType, perms};
+use oxkeeper_proto::collections::HashMap;
+use oxkeeper_proto::{AclEntry, AclList, EventType, perms};
 use std::collections::BTreeMap;
 
 /// The limit on the memory of one connection's events. Further ones are dropped.
@@ -45,14 +47,17 @@ impl HiddenEvents {
     pub(crate) fn add_fired(&mut self, frames: &[u8], acl: &AclList) {
         for (kind, path) in frame::notifications(frames).take(self.fired_allowance) {
             self.fired_allowance -= 1;
+            self.push_fired(kind, &path, acl);
+        }
+    }
 
-            let bytes = self.bytes + EVENT_BYTES + path.len();
-            if bytes > MAX_BYTES {
-                self.is_incomplete = true;
-            } else {
-                self.fired.push((kind, path.into(), acl.clone()));
-                self.bytes = bytes;
-            }
+    fn push_fired(&mut self, kind: EventType, path: &str, acl: &AclList) {
+        let bytes = self.bytes + EVENT_BYTES + path.len();
+        if bytes > MAX_BYTES {
+            self.is_incomplete = true;
+        } else {
+            self.fired.push((kind, path.into(), acl.clone()));
+            self.bytes = bytes;
         }
     }
 
@@ -63,12 +68,6 @@ impl HiddenEvents {
         for ((path, _), (kind, acl)) in &other.events {
             self.add(*kind, path, acl);
         }
-    }
-
-    /// Returns the missed events. The fired ones may have paths that the client must not learn, so
-    /// they are never separated from their ACLs.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (EventType, &str)> {
-        self.events.iter().map(|((path, _), (kind, _))| (*kind, &**path))
     }
 
     /// Moves the events that these identities may see to `out`, with zxid -1.
@@ -93,10 +92,93 @@ impl HiddenEvents {
     }
 }
 
+/// The encoding for a reload, as numbers in which a text is its index in [`Paths`]:
+/// `fired_allowance`, `is_incomplete`, the count of events, and then for each event whether it is a
+/// fired one, its kind, its path and the number of its ACL. The entries of an ACL follow its first
+/// use.
+impl HiddenEvents {
+    pub(crate) fn export(&self, texts: &mut Paths, out: &mut Vec<u64>) {
+        let count = self.events.len() + self.fired.len();
+        out.extend([self.fired_allowance as u64, self.is_incomplete.into(), count as u64]);
+
+        let missed = self.events.iter().map(|((path, _), (kind, acl))| (false, kind, path, acl));
+        let fired = self.fired.iter().map(|(kind, path, acl)| (true, kind, path, acl));
+        let mut acl_numbers = HashMap::default();
+        for (is_fired, kind, path, acl) in missed.chain(fired) {
+            let next_number = acl_numbers.len() as u64;
+            let number = *acl_numbers.entry(acl.as_ptr()).or_insert(next_number);
+            out.extend([is_fired.into(), *kind as u64, texts.push(path).into(), number]);
+
+            if number == next_number {
+                out.push(acl.len() as u64);
+                for AclEntry { perms, scheme, id } in acl.iter() {
+                    out.extend([*perms as u64, texts.push(scheme).into(), texts.push(id).into()]);
+                }
+            }
+        }
+    }
+
+    /// Returns `None` if the numbers are missing or malformed.
+    pub(crate) fn import(texts: &Paths, numbers: &[u64]) -> Option<Self> {
+        let mut numbers = numbers.iter().copied();
+        let text = |index: u64| (index < texts.count().into()).then(|| texts.get(index as u32));
+        let fired_allowance = numbers.next()? as usize;
+        let is_incomplete = numbers.next()? != 0;
+        let mut events = Self { fired_allowance, is_incomplete, ..Self::default() };
+
+        let mut acls: Vec<AclList> = Vec::new();
+        for _ in 0..numbers.next()? {
+            let is_fired = numbers.next()? != 0;
+            let kind = frame::event_type(numbers.next()? as i32)?;
+            let path = text(numbers.next()?)?;
+            let number = numbers.next()? as usize;
+
+            if number == acls.len() {
+                let entries = (0..numbers.next()?).map(|_| {
+                    Some(AclEntry {
+                        perms: numbers.next()? as i32,
+                        scheme: text(numbers.next()?)?.into(),
+                        id: text(numbers.next()?)?.into(),
+                    })
+                });
+                acls.push(entries.collect::<Option<_>>()?);
+            }
+
+            if is_fired {
+                events.push_fired(kind, path, acls.get(number)?);
+            } else {
+                events.add(kind, path, acls.get(number)?);
+            }
+        }
+        Some(events)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use oxkeeper_auth::SchemeOptions;
+
+    #[test]
+    fn reload_keeps_each_event_with_the_acl_that_hid_it() {
+        let entry = |id: &str| AclEntry { perms: -1, scheme: "digest".into(), id: id.into() };
+        let first: AclList = [entry("alice"), entry("bob")].into();
+        let second: AclList = [entry("carol")].into();
+        let mut events = HiddenEvents { fired_allowance: 7, ..HiddenEvents::default() };
+        events.add(EventType::NodeDataChanged, "/a", &first);
+        events.add(EventType::NodeCreated, "/b", &second);
+        events.push_fired(EventType::NodeDeleted, "/c", &first);
+
+        let (mut texts, mut numbers) = (Paths::default(), Vec::new());
+        events.export(&mut texts, &mut numbers);
+        let imported = HiddenEvents::import(&texts, &numbers).unwrap();
+        assert_eq!(format!("{imported:?}"), format!("{events:?}"));
+
+        for length in 0..numbers.len() {
+            assert!(HiddenEvents::import(&texts, &numbers[..length]).is_none());
+        }
+        assert!(HiddenEvents::import(&Paths::default(), &numbers).is_none());
+    }
 
     #[test]
     fn memory_is_bounded_and_is_released_by_a_login() {
@@ -105,7 +187,7 @@ mod tests {
         for _ in 0..100_000 {
             events.add(EventType::NodeDataChanged, "/same", &acl);
         }
-        assert_eq!((events.iter().count(), events.is_incomplete), (1, false));
+        assert_eq!((events.events.len(), events.is_incomplete), (1, false));
 
         for number in 0..100_000 {
             events.add(EventType::NodeDataChanged, &format!("/{number}"), &acl);
@@ -114,6 +196,6 @@ mod tests {
 
         let schemes = Schemes::new(&SchemeOptions::default()).unwrap();
         events.send_permitted(&schemes, &[], &mut Vec::new());
-        assert_eq!((events.iter().count(), events.bytes), (0, 0));
+        assert_eq!((events.events.len(), events.bytes), (0, 0));
     }
 }

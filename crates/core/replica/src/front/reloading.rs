@@ -7,6 +7,7 @@
 
 use super::{Connection, ConnectionOutputs, ConnectionStats, Front, LENGTH_BYTES, Latency, Stage};
 use crate::core::{Core, Input};
+use crate::execution::hidden_events::HiddenEvents;
 use crate::execution::inbox::Service;
 use crate::wire::frame;
 use crate::wire::handoff::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
@@ -100,7 +101,10 @@ impl Front {
                 connection.watches.push((*index, kinds));
             }
             connection.watches.shrink_to_fit();
-            self.export_hidden_events(id.slot, paths, &mut connection.statistics);
+
+            if let Some(events) = &self.connections[id.slot as usize].hidden_events {
+                events.export(paths, &mut connection.statistics);
+            }
         }
     }
 
@@ -263,14 +267,13 @@ impl Front {
         connection.stats = decode_stats(&exported.statistics);
         // A release that omits the flag may have inherited the connection from one that has it.
         connection.has_secret_password = exported.statistics.get(SECRET_PASSWORD_INDEX) != Some(&0);
+        let hidden_events = exported.statistics.get(HIDDEN_EVENTS_INDEX..).unwrap_or_default();
+        connection.hidden_events = HiddenEvents::import(paths, hidden_events).map(Box::new);
 
         self.flow.adopt(now.mono_ms, slot, queued_reads);
         if exported.is_sasl_finished {
             self.sasl_exchanges.set_finished(slot);
         }
-
-        let hidden_events = exported.statistics.get(HIDDEN_EVENTS_INDEX..).unwrap_or_default();
-        self.import_hidden_events(tree, slot, paths, hidden_events);
 
         let mut watches = self.shared.watches_mut();
         for (path, kinds) in exported.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
@@ -286,7 +289,7 @@ const NO_OP: u64 = u64::MAX;
 /// The position among the statistics of [`Connection::has_secret_password`]. They are the only part
 /// of the state that can grow without a new version, which 0.8.0 could not read.
 const SECRET_PASSWORD_INDEX: usize = 15;
-/// Where the numbers of [`Front::export_hidden_events`] begin, for the same reason.
+/// Where the numbers of [`HiddenEvents::export`] begin, for the same reason.
 const HIDDEN_EVENTS_INDEX: usize = 16;
 
 /// Encodes the statistics for the reload state. The order is part of the format: new numbers go to

@@ -107,16 +107,20 @@ pub fn notification(out: &mut Vec<u8>, zxid: i64, kind: EventType, path: &str) {
 
 /// Returns the kind and the path of each frame that [`notification`] has written.
 pub(crate) fn notifications(frames: &[u8]) -> impl Iterator<Item = (EventType, Cow<'_, str>)> {
-    use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
-    const KINDS: [EventType; 4] = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
-
     let mut reader = Reader::with_max_length(frames, i32::MAX);
     std::iter::from_fn(move || {
         let _length = reader.int().ok()?;
         ReplyHeader::read(&mut reader).ok()?;
         let event = WatcherEvent::read(&mut reader).ok()?;
-        KINDS.into_iter().find(|kind| *kind as i32 == event.kind).zip(event.path)
+        event_type(event.kind).zip(event.path)
     })
+}
+
+/// Decodes the type of a watch event.
+pub(crate) fn event_type(code: i32) -> Option<EventType> {
+    use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
+    let kinds = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
+    kinds.into_iter().find(|kind| *kind as i32 == code)
 }
 
 #[cfg(test)]
