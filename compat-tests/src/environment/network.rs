@@ -211,6 +211,11 @@ impl Network {
         self.filter(&format!("-A FORWARD -d {} -p tcp --dport {port} -j DROP", self.host(index)));
     }
 
+    /// Drops the packets that this member sends to one port of the other members.
+    pub fn block_port_from(&mut self, index: usize, port: u16) {
+        self.filter(&format!("-A FORWARD -s {} -p tcp --dport {port} -j DROP", self.host(index)));
+    }
+
     /// Drops the packets that close connections to a port of this member, so that they stay open
     /// there, as if the clients' hosts had failed.
     pub fn drop_closes(&mut self, index: usize, port: u16) {

@@ -223,7 +223,9 @@ fn unreachable_quorum_port_is_reported() {
 /// The machine of the observer is set up as a second server 3.
 #[test]
 fn duplicate_server_id_is_reported() {
-    let mut cluster = new_cluster("same number", &plan_with(1));
+    let mut network = Network::new(4);
+    let ensemble = Ensemble::at("health: same number", &plan_with(1), network.site());
+    let mut cluster = MonitoredEnsemble::unstarted(ensemble);
     cluster.start(&[0, 1]);
     cluster.start(&[2]);
     let (third, fourth) = (cluster.host(2), cluster.host(3));
@@ -232,6 +234,9 @@ fn duplicate_server_id_is_reported() {
         lines.map(|line| line.replace(&third, &fourth) + "\n").collect()
     });
     fs::write(cluster.file(3, "myid"), "3").expect("a file");
+
+    // Once the member has claimed its id again, the duplicate can no longer find the leader.
+    network.block_port_from(2, 3888);
     cluster.spawn(&[3]);
     cluster.servers[3].expect_finding(
         "link-refused:2",
@@ -239,6 +244,10 @@ fn duplicate_server_id_is_reported() {
         ClientAccess::Refused,
     );
     cluster.servers[1].expect("the leader says why", &[(Log, "correct the myid file")], || {});
+
+    cluster.servers[1].expect("the member is back", &[(Hlth, "duplicate-id")], || network.heal());
+    cluster.servers[3].expect("it still says why", &[(Hlth, "link-refused:2")], || {});
+
     cluster.stop(&[3]);
     cluster.ensemble.write_configuration(3);
     fs::write(cluster.file(3, "myid"), "4").expect("a file");
