@@ -44,7 +44,7 @@ use crate::clients::connection::{Accepted, Connection, Phase, UnsentResponse};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
 use crate::clients::sasl_pool::Step;
-use crate::clients::tasks::{FourLetterRequest, ReactorTask, TaskQueues};
+use crate::clients::tasks::{Chains, FourLetterRequest, ReactorTask, TaskQueues};
 use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::WAKE;
 use crate::dispatch::services::Services;
@@ -63,7 +63,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, FrontStats, Sizes};
 use oxkeeper_replica::wire::request::Now;
 use ready::ReadyQueues;
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
@@ -81,6 +81,8 @@ const LISTEN_SECURE: Token = Token(usize::MAX - 2);
 const SCRATCH_BYTES: usize = 256 << 10;
 /// Limit on accepts per turn, so that a connection storm does not starve existing clients.
 const ACCEPTS_PER_TURN: usize = 256;
+/// Limit on the connections that a turn checks for a revoked certificate, and closes.
+const REVOCATION_CHECKS_PER_TURN: u32 = 64;
 const EVENTS_PER_TURN: usize = 1024;
 /// Limit on the connections in [`Phase::Lingering`], which no longer count towards `maxCnxns`.
 const MAX_LINGERING: usize = 256;
@@ -407,7 +409,9 @@ impl Reactor {
                 }
                 ReactorTask::ChangePort(change) => self.change_port(now, change),
                 ReactorTask::Disconnect(kind) => self.disconnect_clients(front, kind),
-                ReactorTask::CloseUntrusted(chains) => self.close_untrusted(front, &chains),
+                ReactorTask::CloseUntrusted { chains, first_slot } => {
+                    self.close_untrusted(front, &chains, first_slot)
+                }
                 ReactorTask::Respond { connection, text, unsent } => {
                     self.queue_command_response(now, connection, text, unsent)
                 }
@@ -476,8 +480,16 @@ impl Reactor {
         }
     }
 
-    fn close_untrusted(&mut self, front: &mut Front, chains: &HashSet<Arc<[u8]>>) {
-        for slot in 0..self.connections.len() as u32 {
+    fn close_untrusted(&mut self, front: &mut Front, chains: &Chains, first_slot: u32) {
+        for slot in first_slot..self.connections.len() as u32 {
+            // The rest waits for the next turn, unless the task queue is full.
+            if slot == first_slot + REVOCATION_CHECKS_PER_TURN {
+                let rest = ReactorTask::CloseUntrusted { chains: chains.clone(), first_slot: slot };
+                if self.queues[self.index].push(rest).is_ok() {
+                    return;
+                }
+            }
+
             if let Some(connection) = &self.connections[slot as usize]
                 && let Some(layer) = connection.stream.encryption()
                 && chains.contains(layer.peer_chain())

@@ -41,7 +41,8 @@ fn close_untrusted(context: &Context, mut chains: HashSet<Arc<[u8]>>, tasks: &Ta
 
     let chains = Arc::new(chains);
     for queue in tasks.iter() {
-        if queue.push(ReactorTask::CloseUntrusted(chains.clone())).is_err() {
+        let task = ReactorTask::CloseUntrusted { chains: chains.clone(), first_slot: 0 };
+        if queue.push(task).is_err() {
             warn!(
                 "Clients with revoked certificates stay connected: their I/O thread is \
                  overloaded. Reload the server to close them"

@@ -16,6 +16,9 @@ use std::sync::{Arc, Weak};
 /// Limit on tasks that wait for a reactor.
 const MAX_TASKS: usize = 1 << 16;
 
+/// Certificate chains of clients.
+pub(crate) type Chains = Arc<HashSet<Arc<[u8]>>>;
+
 /// A task that another thread gives to a reactor.
 pub(crate) enum ReactorTask {
     /// Takes over a new connection.
@@ -25,8 +28,8 @@ pub(crate) enum ReactorTask {
     ChangePort(PortChange),
     /// Closes the connections of a port that has been removed.
     Disconnect(PortKind),
-    /// Closes the TLS connections that have one of these certificate chains.
-    CloseUntrusted(Arc<HashSet<Arc<[u8]>>>),
+    /// Closes the TLS connections that have one of these certificate chains, from this slot on.
+    CloseUntrusted { chains: Chains, first_slot: u32 },
     /// Sends the answer to a four-letter command, and closes the connection.
     Respond { connection: ConnectionId, text: Vec<u8>, unsent: UnsentResponse },
     /// Answers a client after a step of its SASL exchange.

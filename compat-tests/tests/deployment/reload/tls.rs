@@ -246,10 +246,14 @@ fn a_reload_closes_revoked_clients_even_if_the_crl_changes_after_the_check() {
 
 #[test]
 fn a_changed_crl_closes_revoked_clients_without_a_reload() {
+    let mut earlier = Vec::new();
     let mut site = Site::start(|Standalone { server, .. }| {
         let crl = write_crl(server, &[]);
         configure(server, &[("ssl.revocationList.location", &crl)]);
+        configure(server, &[("oxkeeper.reactors", "1"), ("maxClientCnxns", "0")]);
         reload(server);
+        // The reactor needs several turns to get past these.
+        earlier.extend((0..150).map(|_| connect(server.address())));
     });
 
     write_crl(&site.standalone.server, &["client.crt"]);
