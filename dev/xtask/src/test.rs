@@ -5,7 +5,8 @@
 //! | `step` | what a step is |
 //! | `checks` | the steps of CI, and their order |
 //! | `black_box` | what each module of `compat-tests/tests` needs |
-//! | `quick` | the black-box tests of plain `cargo xtask test` |
+//! | `quick` | the black-box tests on the debug server; some belong to plain `cargo xtask test` |
+//! | `crate_tests` | the tests outside `compat-tests` |
 //! | `extended` | the steps that CI omits, shared by the release check and the soak |
 //! | `builds` | the builds that those steps need |
 //! | `release_check` | runs each of those steps once, resumably |
@@ -25,6 +26,7 @@ use crate::process::execute;
 mod black_box;
 mod builds;
 mod checks;
+mod crate_tests;
 mod extended;
 mod failures;
 mod journal;
@@ -49,7 +51,10 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             prerequisites::add_rust_components()?;
             runner::run(root, checks::quick())
         }
-        [option] if option == "--remaining" => runner::run(root, checks::remaining()),
+        [option] if option == "--remaining" => {
+            prerequisites::add_rust_components()?;
+            runner::run(root, checks::remaining())
+        }
         [option] if option == "--list" => {
             for step in checks::all() {
                 println!("{}", step.name);

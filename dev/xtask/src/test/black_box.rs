@@ -165,9 +165,9 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("tools::zkserver", &[&JAVA, &ZOOKEEPER_39_SCRIPTS], &[]),
 ];
 
-/// Returns the steps that CI runs after those of [`quick`].
+/// Returns the steps that CI runs after [`quick::quick_steps`].
 pub(super) fn remaining_steps() -> Vec<Step> {
-    let mut steps = Vec::new();
+    let mut steps = quick::remaining_steps();
     for module in modules() {
         let mut step = ci_step(module);
         if has(module, DebugServer) {

@@ -1,16 +1,16 @@
 //! The steps of CI, and the order that keeps two cores busy. CI runs [`quick()`] and then
-//! [`remaining`], each in three lanes:
+//! [`remaining`], which fills three lanes:
 //!
 //! | | main lane | I/O-bound lane | CPU-bound lane, when idle |
 //! |---|---|---|---|
-//! | first | builds, unit tests | prerequisites | lint, or fuzzers and other checks |
-//! | then | black box | its background modules | the same, and the simulator |
+//! | first | builds, server tests | prerequisites | Clippy and the other lints |
+//! | then | black box | its background modules | the simulator, fuzzers |
 //! | last | its modules that run alone | | the same |
 
 use std::path::PathBuf;
 
 use super::step::{Lane, Step, Tests};
-use super::{black_box, builds, libtest, quick};
+use super::{black_box, builds, crate_tests, libtest, quick};
 use crate::bench;
 use crate::clients::target;
 use crate::dependencies::{UNOPTIMISED, native_triple, without_aws_lc_build};
@@ -47,12 +47,12 @@ const WORKFLOW_LINT: &str = r#"shellcheck -x .ci/*; PATH="$PATH:$TOOLS" actionli
 
 /// Returns the steps of plain `cargo xtask test`, the contributor's command.
 pub(super) fn quick() -> Vec<Step> {
-    for_whole_run(quick_table())
+    for_whole_run(quick_table(), &quick::test_binaries())
 }
 
 /// Returns the other steps of CI.
 pub(super) fn remaining() -> Vec<Step> {
-    for_whole_run(remaining_table())
+    for_whole_run(remaining_table(), &["--tests", "--examples"].map(str::to_owned))
 }
 
 /// Returns each step of CI once.
@@ -96,14 +96,14 @@ pub(super) fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
     chosen.into_iter().map(|step| step.lane(Lane::Main)).collect()
 }
 
-/// Compiles all tests in one build, and lets the steps wait for the builds.
-fn for_whole_run(mut steps: Vec<Step>) -> Vec<Step> {
+/// Adds the test targets to the debug build, and lets the steps wait for the builds.
+fn for_whole_run(mut steps: Vec<Step>, test_targets: &[String]) -> Vec<Step> {
     let mut builds = vec![DEBUG_BUILD, C_LIBRARY, RELEASE_BUILD, DEBUG_C_LIBRARY];
     builds.retain(|build| steps.iter().any(|step| step.name == *build));
 
     for step in &mut steps {
         if step.name == DEBUG_BUILD {
-            *step = debug_build().args(&["--tests", "--examples"]);
+            *step = debug_build().args(test_targets);
         } else if step.tests != Tests::Unchecked && step.lane != Lane::Main {
             // A build at normal priority would starve this step's servers. In the main lane, the
             // steps follow the builds anyway.
@@ -117,19 +117,15 @@ fn quick_table() -> Vec<Step> {
     let mut steps = vec![
         Step::new("format", &["cargo", "fmt", "--all", "--check"]).timeout_minutes(10),
         debug_build(),
-        unit_tests("unit tests"),
+        crate_tests::unit_tests(),
+        crate_tests::first_seeds(),
         c_library(),
     ];
-    steps.extend(quick::steps().into_iter().map(black_box::with_debug_server));
-
-    let clippy =
-        lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]);
-    let simulator = Step::tests("simulator", "sim").args(&["--ignored"]);
-    steps.extend([clippy, simulator].map(Step::at_idle_priority));
+    steps.extend(quick::quick_steps());
     steps
 }
 
-/// After [`quick()`], the first two builds have nothing to compile.
+/// After [`quick()`], the debug build compiles only the other tests, and the C library nothing.
 fn remaining_table() -> Vec<Step> {
     let mut steps = vec![
         debug_build(),
@@ -137,9 +133,9 @@ fn remaining_table() -> Vec<Step> {
         Step::xtask("licences", &["licences"]).timeout_minutes(10),
         debug_c_library(),
         release_build(),
-        unit_tests("unit tests with Kerberos")
-            .args(&["--tests", "--quiet", "--", "--ignored", "kerberos"])
-            .needs(&[&GSSAPI]),
+        crate_tests::server_tests(),
+        crate_tests::doc_tests(),
+        crate_tests::kerberos_tests().needs(&[&GSSAPI]),
         Step::tests("harness", libtest::HARNESS)
             .needs(&[&COMPILERS, &JAVA, &KILL, &NETWORK, &PORCUPINE])
             .after(&[RELEASE_BUILD]),
@@ -149,6 +145,7 @@ fn remaining_table() -> Vec<Step> {
     // Those that need neither a package nor a build come first, and fill the gaps of the builds.
     steps.extend(
         [
+            lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
             lint("docs", &["cargo", "doc", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"),
             Step::new("fallbacks", &["cargo", "test", "-p", "oxkeeper-kernel", "--lib"])
                 .args(&["--features", "portable", "--config", UNOPTIMISED, "--target-dir"])
@@ -163,6 +160,7 @@ fn remaining_table() -> Vec<Step> {
             Step::new("workflow lint", &["sh", "-ec", WORKFLOW_LINT])
                 .env("TOOLS", crate::clients::directory("actionlint/bin"))
                 .skip_without(&ACTIONLINT),
+            crate_tests::simulator(),
             Step::xtask("fuzz", &["fuzz", "--seconds", "5", "--seed", "1"]).needs(&[&COMPILERS]),
             Step::new("instructions", &bench::count_command(&target(), false))
                 .needs(&[&VALGRIND])
@@ -171,12 +169,6 @@ fn remaining_table() -> Vec<Step> {
         .map(Step::at_idle_priority),
     );
     steps
-}
-
-fn unit_tests(name: &str) -> Step {
-    Step::new(name, &["cargo", "test", "--no-fail-fast", "--workspace"])
-        .args(&["--exclude", black_box::PACKAGE])
-        .expecting_tests()
 }
 
 fn lint(name: &str, command: &[&str]) -> Step {
@@ -217,7 +209,7 @@ pub(super) fn debug_c_library() -> Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::prerequisites::{APACHE_C_LIBRARY, in_dependency_order};
+    use crate::prerequisites::in_dependency_order;
 
     fn chosen(names: &[&str]) -> Result<Vec<Step>, String> {
         only(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
@@ -284,7 +276,8 @@ mod tests {
         }
 
         let mut skipped = Vec::new();
-        for step in remaining().iter().filter(|step| step.name != "helm") {
+        let is_module = |step: &&Step| black_box::modules().any(|module| module == step.name);
+        for step in remaining().iter().filter(is_module) {
             let arguments = step.command.iter().map(|argument| argument.to_str().unwrap());
             let options = arguments.filter(|argument| argument.starts_with("--skip"));
             skipped.extend(options.map(|option| format!("{} {option}", step.name)));
@@ -296,12 +289,12 @@ mod tests {
     }
 
     #[test]
-    fn quick_steps_run_on_any_distribution_and_skip_only_apaches_library() {
+    fn quick_steps_run_on_any_distribution_and_are_never_skipped() {
         for step in quick() {
             for need in in_dependency_order(step.needs.iter().copied()) {
                 assert!(need.is_portable(), "{}: {}", step.name, need.name);
             }
-            assert!(step.skip_without.is_none_or(|need| need.name == APACHE_C_LIBRARY.name));
+            assert!(step.skip_without.is_none(), "{}", step.name);
         }
     }
 }
