@@ -12,6 +12,7 @@ pub use console::{Console, dropped_while_stalled, report_ended_stalls};
 
 use oxkeeper_kernel::create;
 use rustix::fs::{CWD, OFlags};
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt;
 use std::fs::{self, File};
@@ -237,7 +238,11 @@ impl Log for ServerLog {
         }
 
         match self.level_override.load(Ordering::Relaxed) {
-            NO_LEVEL_OVERRIDE => self.filter.enabled(metadata),
+            NO_LEVEL_OVERRIDE => {
+                let target = logger_name(metadata.target());
+                let renamed = Metadata::builder().level(metadata.level()).target(&target).build();
+                self.filter.enabled(&renamed)
+            }
             level => metadata.level() as usize <= level,
         }
     }
@@ -381,6 +386,14 @@ pub fn level_of(root_logger: Option<&str>) -> LevelFilter {
     }
 }
 
+/// Returns the name of a module in `RUST_LOG` and in JSON lines. All crates below `server/` appear
+/// as `oxkeeper_server`, so that filters and queries do not depend on how the server is divided.
+fn logger_name(module: &str) -> Cow<'_, str> {
+    let Some(path) = module.strip_prefix("oxkeeper_server_") else { return module.into() };
+    let inner = path.strip_prefix("runtime::").or_else(|| path.strip_prefix("node::"));
+    format!("oxkeeper_server::{}", inner.unwrap_or(path)).into()
+}
+
 /// Writes a record as one line in ZooKeeper's layout, without allocating.
 fn write_line(
     out: &mut impl io::Write,
@@ -421,7 +434,7 @@ fn write_json(
         since_epoch.subsec_millis()
     )?;
 
-    let module = record.module_path().unwrap_or_default();
+    let module = logger_name(record.module_path().unwrap_or_default());
     write!(out, ",\"level\":\"{}\",\"myid\":\"{my_id}\"", record.level())?;
     write!(out, ",\"thread\":\"{}\"", JsonEscaped(format_args!("{thread}")))?;
     write!(out, ",\"module\":\"{}\"", JsonEscaped(format_args!("{module}")))?;
@@ -595,6 +608,36 @@ mod tests {
              main\",\"module\":\"oxkeeper_server::config\",\"line\":7,\"message\":\"a \\\"b\\\" \
              \\\\ \\u000a\\u0009\\u001b\\u2028é\"}\n"
         );
+    }
+
+    #[test]
+    fn server_crates_are_filtered_and_logged_as_one() {
+        let log = ServerLog {
+            filter: env_logger::Builder::new().parse_filters("oxkeeper_server::=debug").build(),
+            level_override: AtomicUsize::new(NO_LEVEL_OVERRIDE),
+            to_console: false,
+            file: None,
+            json: true,
+            my_id: String::new(),
+            zone: Zone::utc(),
+        };
+        for (module, name) in [
+            ("oxkeeper_server_runtime::tls", "oxkeeper_server::tls"),
+            ("oxkeeper_server_peers::quorum::link", "oxkeeper_server::peers::quorum::link"),
+            ("oxkeeper_server_node::disk::purge", "oxkeeper_server::disk::purge"),
+            ("oxkeeper_server_operator::admin", "oxkeeper_server::operator::admin"),
+            ("oxkeeper_server::lifecycle", "oxkeeper_server::lifecycle"),
+        ] {
+            let mut record = Record::builder();
+            let record =
+                record.level(Level::Debug).target(module).module_path(Some(module)).build();
+            assert!(log.enabled(record.metadata()), "{module}");
+
+            let mut out = Vec::new();
+            log.format(&mut out, &record).unwrap();
+            assert!(String::from_utf8(out).unwrap().contains(&format!("\"module\":\"{name}\"")));
+        }
+        assert!(!log.enabled(&Metadata::builder().target("oxkeeper_store::store").build()));
     }
 
     #[test]
