@@ -1,38 +1,22 @@
-//! The Oxkeeper server: the threads, sockets and disk I/O that drive the pure state machines of
-//! `oxkeeper-replica` and `oxkeeper-zab`.
+//! The server process: startup, reload and shutdown. It starts and connects the threads of the
+//! crates below this directory, each of which uses only those above it in this table.
 //!
-//! A *reactor* is the event loop of one client I/O thread. Its *front* is the state machine that
-//! speaks the client protocol and answers reads from the data tree. Writes go to the single *core*,
-//! which orders them, tracks sessions and runs Zab.
-//!
-//! Each module depends only on those above it in this table, which a test in `dev/testkit` checks.
+//! | crate | content |
+//! |---|---|
+//! | `runtime` | clocks, locks, threads, TLS and authentication setup |
+//! | `peers` | quorum and election connections |
+//! | `node` | the shared core and tree, client ports, transaction log and snapshots |
+//! | `operator` | four-letter commands, AdminServer, console, health checks |
 //!
 //! | module | content |
 //! |---|---|
-//! | `system` | clocks, locks, threads and fatal errors |
-//! | [`tls`], [`sasl`] | certificates and authentication |
-//! | [`peers`] | quorum and election connections |
-//! | `observation` | the evidence for health checks and metrics |
-//! | `dispatch` | the shared core and tree, and the routing of their outputs |
-//! | `clients` | client ports, reactors, TLS handshakes, SASL threads |
-//! | `disk` | transaction log, snapshots, recovery, restore |
-//! | `operator` | four-letter commands, AdminServer, console, health checks |
 //! | [`preflight`] | startup checks that run without starting a server |
 //! | `lifecycle` | startup, reload, shutdown, signals |
 
 #![forbid(unsafe_code)]
 
-mod clients;
-mod disk;
-mod dispatch;
 mod lifecycle;
-mod observation;
-mod operator;
-pub mod peers;
 pub mod preflight;
-pub mod sasl;
-mod system;
-pub mod tls;
 
 pub use lifecycle::dry_run::{check_data, check_data_in_use};
 pub use lifecycle::reload::{
@@ -40,12 +24,14 @@ pub use lifecycle::reload::{
 };
 pub use lifecycle::stop_notice::is_shutting_down;
 pub use oxkeeper_config::Failure;
+pub use oxkeeper_server_runtime::tls;
 
 use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};
 use oxkeeper_config::args::{self, Invocation, Request};
 use oxkeeper_config::{self as config, Notice, ServerConfig};
 use oxkeeper_java_text::{Zone, ZoneSetting};
 use oxkeeper_monitor::{logging, version};
+use oxkeeper_server_runtime::sasl;
 use std::path::Path;
 use std::process::ExitCode;
 

@@ -5,16 +5,6 @@
 //! The *server to be replaced* is a ZooKeeper or Oxkeeper server that still runs on this machine
 //! during the checks, and may hold the same ports.
 
-use crate::clients::line_ports;
-use crate::dispatch::secure_port::SecurePortFailure;
-use crate::operator::admin::EXIT_ADMIN_SERVER;
-use crate::operator::limits;
-use crate::peers::handshake::security::{LinkSecurity, LinkTls};
-use crate::peers::handshake::{hostname_probe, probe, tls_probe};
-use crate::peers::socket::listen::my_id_advice;
-use crate::peers::socket::loopback;
-use crate::sasl;
-use crate::tls::{self, ClientAuth, ClientContext, Family, Side};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::ensemble::hosts_of;
@@ -25,6 +15,16 @@ use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::health::Usage;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
+use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
+use oxkeeper_server_operator::admin::EXIT_ADMIN_SERVER;
+use oxkeeper_server_operator::limits;
+use oxkeeper_server_peers::handshake::security::{LinkSecurity, LinkTls};
+use oxkeeper_server_peers::handshake::{hostname_probe, probe, tls_probe};
+use oxkeeper_server_peers::socket::listen::my_id_advice;
+use oxkeeper_server_peers::socket::loopback;
+use oxkeeper_server_runtime::sasl;
+use oxkeeper_server_runtime::tls::{self, ClientAuth, ClientContext, Family, Side};
 use rustix::fs::Access;
 use std::any::Any;
 use std::io;

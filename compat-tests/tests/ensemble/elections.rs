@@ -5,7 +5,7 @@ use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, Temporar
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_server::peers::election::links::ElectionLinks;
+use oxkeeper_server_peers::election::links::ElectionLinks;
 use oxkeeper_testkit::launcher::{self, MemberPorts, Mode};
 use oxkeeper_testkit::{TIMEOUT, Wait};
 use oxkeeper_zab::{Candidate, Election, ElectionOutput, PeerState, Sid};

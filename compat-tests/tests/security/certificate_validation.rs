@@ -20,7 +20,7 @@ use oxkeeper_compat_tests::servers::subject::{
 };
 use oxkeeper_compat_tests::support::jdk::jdk_command;
 use oxkeeper_compat_tests::support::paths::workspace;
-use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
+use oxkeeper_server_runtime::tls::{self, Context, Family, Phase, PortMode, Side};
 use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

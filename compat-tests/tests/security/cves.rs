@@ -6,7 +6,7 @@
 //!
 //! | vulnerability or rule | test |
 //! |---|---|
-//! | CVE-2018-8012: whoever reaches the ports joins the ensemble | `peers_without_valid_credentials_are_refused` (`server/tests/server/quorum_security.rs`) |
+//! | CVE-2018-8012: whoever reaches the ports joins the ensemble | `peers_without_valid_credentials_are_refused` (`server/peers/tests/peers/quorum_security.rs`) |
 //! | CVE-2019-0201: `getACL` shows hashes | `cve_2019_0201_get_acl_hides_hashes` (`cves.rs`) |
 //! | CVE-2023-44981: any principal joins the ensemble | `quorum_peers_authenticate_each_other` (`crates/security/sasl/tests/sasl/authentication.rs`) |
 //! | CVE-2024-23944: persistent watches show hidden paths | `cve_2024_23944_persistent_watches_show_no_hidden_paths` (`cves.rs`) |
@@ -24,12 +24,12 @@
 //! | CVE-2026-100300: invalid quota data stops the server | `cve_2026_100300_server_survives_invalid_quota_data` (`cves.rs`) |
 //! | CVE-2026-100302: a `multiRead` exhausts the memory | `an_oversized_multi_read_fails_its_last_operations` (`protocol/overload.rs`) |
 //! | CVE-2026-115448: a deep tree prevents snapshots | `cve_2026_115448_a_deep_tree_is_saved_and_loaded` (`cves.rs`) |
-//! | ZOOKEEPER-4958: hosts of clients are not checked with `ssl.authProvider` | `client_host_names_are_verified_with_any_auth_provider` (`server/tests/server/tls.rs`) |
+//! | ZOOKEEPER-4958: hosts of clients are not checked with `ssl.authProvider` | `client_host_names_are_verified_with_any_auth_provider` (`server/runtime/tests/runtime/tls.rs`) |
 //! | ZOOKEEPER-5059: authentication leaks threads | `kerberos_logins_leak_no_threads_or_descriptors` (`kerberos_tokens.rs`) |
 //! | identities belong to the connection; failed SASL returns a null token | `secure_clients.rs` |
 //! | Kerberos needs a final negotiation round, without a security layer; `superUser` includes host and realm | `crates/security/sasl/tests/sasl/authentication.rs` |
 //! | `ssl.clientHostnameVerification` | `crates/security/tls/tests/tls/sessions.rs` |
-//! | incomplete security settings prevent startup | `crates/operations/config/tests/config/load.rs`, `server/tests/server/quorum_security.rs` |
+//! | incomplete security settings prevent startup | `crates/operations/config/tests/config/load.rs`, `server/peers/tests/peers/quorum_security.rs` |
 
 use std::fs;
 use std::time::{Duration, Instant};

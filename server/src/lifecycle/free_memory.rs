@@ -2,8 +2,8 @@
 //! Flow control derives from it the *ceiling*: the amount of unsent output above which even clients
 //! that steadily read their large responses are disconnected.
 
-use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_kernel::resources;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
 use oxkeeper_tree::Tree;
 use rustix::process::{Resource, getrlimit};
 

@@ -1,14 +1,14 @@
 //! Binds the plaintext and the secure client port at startup, or reuses the sockets inherited from
 //! a reload. Bind errors name the option to change.
 
-use crate::clients::client_port::{bind_failure, connection_limits};
-use crate::clients::line_ports;
-use crate::dispatch::secure_port::SecurePortFailure;
-use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
-use crate::tls::ClientContext;
 use log::info;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_net::{ConnectionLimits, Listener};
+use oxkeeper_server_node::clients::client_port::{bind_failure, connection_limits};
+use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
+use oxkeeper_server_operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
+use oxkeeper_server_runtime::tls::ClientContext;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;

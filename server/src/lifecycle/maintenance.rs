@@ -3,17 +3,17 @@
 //! schedules autopurge and runs the health checks. Each iteration does a bounded amount of each
 //! job, so that none delays session expiry.
 
-use crate::disk::purge::purge;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::log_lag;
 use crate::lifecycle::free_memory::FreeMemory;
 use crate::lifecycle::trimming::MemoryTrimmer;
-use crate::operator::health::HealthReporter;
-use crate::system::pause_detector::PauseDetector;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::wire::request::Now;
+use oxkeeper_server_node::disk::purge::purge;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_node::dispatch::log_lag;
+use oxkeeper_server_operator::health::HealthReporter;
+use oxkeeper_server_runtime::system::pause_detector::PauseDetector;
 use oxkeeper_tree::ReapCursor;
 use std::sync::Arc;
 use std::thread::JoinHandle;

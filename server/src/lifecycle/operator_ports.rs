@@ -1,17 +1,17 @@
 //! The AdminServer and metrics ports. They open before the data is recovered, and stay open while a
 //! snapshot restore replaces the server behind them.
 
-use crate::clients::tasks::TaskQueues;
-use crate::disk::restore::RestoreRequest;
-use crate::disk::snapshots::SnapshotRequests;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::operator::admin::{AdminServer, AttachedServer};
-use crate::operator::client_admin::ClientAdmin;
-use crate::operator::metrics_server::MetricsServer;
-use crate::operator::ports::{self, Sockets};
 use log::warn;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::health::UnservedPort;
+use oxkeeper_server_node::clients::tasks::TaskQueues;
+use oxkeeper_server_node::disk::restore::RestoreRequest;
+use oxkeeper_server_node::disk::snapshots::SnapshotRequests;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_operator::admin::{AdminServer, AttachedServer};
+use oxkeeper_server_operator::client_admin::ClientAdmin;
+use oxkeeper_server_operator::metrics_server::MetricsServer;
+use oxkeeper_server_operator::ports::{self, Sockets};
 use std::net::TcpListener;
 use std::sync::Arc;
 

@@ -52,11 +52,11 @@ pub(crate) use signal_handling::{SignalRequests, StopReason};
 pub use unlisted::{UnlistedSearch, set_unlisted_search};
 
 use crate::lifecycle::{signals, thread_dump};
-use crate::system::clock;
 use control_socket::ControlSocket;
 use log::warn;
 use oxkeeper_config::Failure;
 use oxkeeper_monitor::service_manager;
+use oxkeeper_server_runtime::system::clock;
 use rustix::time::ClockId;
 use signal_handling::Receiver;
 use signal_hook::iterator::Signals;

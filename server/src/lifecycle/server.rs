@@ -8,15 +8,6 @@ pub(crate) mod dry_run;
 mod open;
 mod start;
 
-use crate::disk::integrity::{CheckDepth, write_rescue_snapshot};
-use crate::disk::last_committed;
-use crate::disk::locks::LockingDisk;
-use crate::disk::restore::{self, RestoreRequest};
-use crate::disk::snapshots::SnapshotRequests;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer;
-use crate::dispatch::services::Services;
-use crate::dispatch::status::Status;
 use crate::lifecycle::listeners::Listeners;
 use crate::lifecycle::operator_ports::OperatorPorts;
 use crate::lifecycle::reload::{
@@ -24,13 +15,6 @@ use crate::lifecycle::reload::{
     StopReason,
 };
 use crate::lifecycle::stop_notice;
-use crate::operator::membership::Membership;
-use crate::operator::ports::Sockets;
-use crate::peers::handshake::security::LinkSecurity;
-use crate::sasl::SaslRegistry;
-use crate::system::locks::unpoisoned;
-use crate::system::thread_group::ThreadGroup;
-use crate::tls::ClientContext;
 use log::{error, info, warn};
 use oxkeeper_config::{Failure, ServerConfig, dynamic};
 use oxkeeper_ledger::Ledger;
@@ -40,6 +24,22 @@ use oxkeeper_monitor::service_manager::Notifier;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::wire::request::Now;
+use oxkeeper_server_node::disk::integrity::{CheckDepth, write_rescue_snapshot};
+use oxkeeper_server_node::disk::last_committed;
+use oxkeeper_server_node::disk::locks::LockingDisk;
+use oxkeeper_server_node::disk::restore::{self, RestoreRequest};
+use oxkeeper_server_node::disk::snapshots::SnapshotRequests;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_node::dispatch::leadership_transfer;
+use oxkeeper_server_node::dispatch::services::Services;
+use oxkeeper_server_node::dispatch::status::Status;
+use oxkeeper_server_operator::membership::Membership;
+use oxkeeper_server_operator::ports::Sockets;
+use oxkeeper_server_peers::handshake::security::LinkSecurity;
+use oxkeeper_server_runtime::sasl::SaslRegistry;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
+use oxkeeper_server_runtime::system::thread_group::ThreadGroup;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Member, Tail};
 use std::sync::{Arc, mpsc};
@@ -187,7 +187,7 @@ struct Server {
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
-    /// The sender through which [`crate::clients::line_ports`] gets this server's `server.N` line.
+    /// The sender through which [`oxkeeper_server_node::clients::line_ports`] gets this server's `server.N` line.
     /// That thread exits when all senders are dropped, so this one keeps it running.
     _own_line: mpsc::Sender<Member>,
 }

@@ -4,12 +4,12 @@
 //! Thread names, states, CPU times and system calls come from the kernel. A dump must work during a
 //! deadlock, so it never waits for the server's locks.
 
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::system::locks::unpoisoned;
 use oxkeeper_java_text::Zone;
 use oxkeeper_kernel::threads::{self, Thread};
 use oxkeeper_monitor::logging::{Console, Timestamp};
 use oxkeeper_monitor::version;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
 use signal_hook::consts::SIGQUIT;
 use signal_hook::iterator::Signals;
 use std::fmt::Write as _;

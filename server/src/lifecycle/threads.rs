@@ -1,32 +1,8 @@
 //! Spawns the server's threads at startup and wires them together: the reactors (client I/O), the
 //! transaction writer, the background disk and maintenance threads, and the quorum threads.
 
-use crate::clients::client_port::ClientPort;
-use crate::clients::handshakes::Handshakes;
-use crate::clients::reactor::{InheritedConnection, Ports, Reactor, SharedReactor, Workers};
-use crate::clients::tasks::TaskQueues;
-use crate::clients::{rate_limits, revocation, sasl_pool};
-use crate::disk::data_file_monitor;
-use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
-use crate::disk::session_log::{self, SessionRecorder};
-use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
-use crate::disk::streaming;
-use crate::disk::transaction_writer::{
-    TransactionWriter, postponed_snapshot_bytes, preallocate, schedule_options,
-};
-use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
-use crate::dispatch::log_work::LogWork;
-use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
 use crate::lifecycle::maintenance::Maintenance;
-use crate::operator::four_letter::FourLetterCommands;
-use crate::operator::limits;
-use crate::peers::peer_thread::{PeerSockets, Peers};
-use crate::system::clock;
-use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{ShutdownStage, ThreadGroup};
-use crate::tls::ClientContext;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_kernel::huge_pages;
 use oxkeeper_ledger::Ledger;
@@ -36,6 +12,32 @@ use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_replica::execution::inbox::FrontShared;
 use oxkeeper_replica::front::FrontOptions;
 use oxkeeper_replica::wire::request::Now;
+use oxkeeper_server_node::clients::client_port::ClientPort;
+use oxkeeper_server_node::clients::handshakes::Handshakes;
+use oxkeeper_server_node::clients::reactor::{
+    InheritedConnection, Ports, Reactor, SharedReactor, Workers,
+};
+use oxkeeper_server_node::clients::tasks::TaskQueues;
+use oxkeeper_server_node::clients::{rate_limits, revocation, sasl_pool};
+use oxkeeper_server_node::disk::data_file_monitor;
+use oxkeeper_server_node::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
+use oxkeeper_server_node::disk::session_log::{self, SessionRecorder};
+use oxkeeper_server_node::disk::snapshots::{SnapshotRequests, SnapshotThread};
+use oxkeeper_server_node::disk::streaming;
+use oxkeeper_server_node::disk::transaction_writer::{
+    TransactionWriter, postponed_snapshot_bytes, preallocate, schedule_options,
+};
+use oxkeeper_server_node::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
+use oxkeeper_server_node::dispatch::log_work::LogWork;
+use oxkeeper_server_node::dispatch::reactor_handle::ReactorHandle;
+use oxkeeper_server_node::dispatch::services::Services;
+use oxkeeper_server_operator::four_letter::FourLetterCommands;
+use oxkeeper_server_operator::limits;
+use oxkeeper_server_peers::peer_thread::{PeerSockets, Peers};
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
+use oxkeeper_server_runtime::system::thread_group::{ShutdownStage, ThreadGroup};
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_zab::Member;
 use std::sync::{Arc, Weak, mpsc};
 

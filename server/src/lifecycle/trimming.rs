@@ -5,9 +5,9 @@
 //! To *trim* is to return that memory. Before each trim, the tree is *shrunk*: its spare capacity
 //! is released in small steps.
 
-use crate::dispatch::dispatcher::Dispatcher;
 use crate::lifecycle::free_memory::tree_bytes;
-use crate::system::clock;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_runtime::system::clock;
 use oxkeeper_tree::ShrinkCursor;
 
 /// Interval between checks of the tree's size.

@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::servers::subject::{
 };
 use oxkeeper_compat_tests::servers::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::support::released;
-use oxkeeper_server::tls::{Context, Family, Options, Phase, Side};
+use oxkeeper_server_runtime::tls::{Context, Family, Options, Phase, Side};
 use oxkeeper_testkit::TIMEOUT;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, TcpStream};
 
-use oxkeeper_server::tls::{self, Context, Family, Side};
+use oxkeeper_server_runtime::tls::{self, Context, Family, Side};
 
 use super::exchange;
 use super::issuing::{CA_EXTENSIONS, CertificateFactory, LEAF_EXTENSIONS};

@@ -36,10 +36,13 @@ fn only_the_kernel_crate_has_linux_specific_code() {
     let crates = list(root.join("crates")).flat_map(|group| list(group.path()));
     let crates = crates.map(|entry| entry.path()).filter(|path| path != kernel && path.is_dir());
     let mut sources = Vec::new();
-    for package in crates.chain([root.join("server"), root.join("oxkeeper")]) {
+    let server_crates = list(root.join("server")).map(|entry| entry.path());
+    let server_crates = server_crates.filter(|path| path.join("Cargo.toml").exists());
+    for package in crates.chain(server_crates).chain([root.join("server"), root.join("oxkeeper")]) {
         add_sources(&package.join("src"), &mut sources);
     }
     assert!(sources.iter().any(|path| path.ends_with("store/src/disk.rs")));
+    assert!(sources.iter().any(|path| path.ends_with("node/src/disk.rs")));
 
     let mut found = Vec::new();
     for path in sources.iter().filter(|path| !path.ends_with("tests.rs")) {

@@ -5,10 +5,10 @@
 //! gets its chain as input.
 
 use super::handoff;
-use crate::peers::handshake::hostname_probe;
-use crate::peers::handshake::security::LinkTls;
-use crate::tls::{self, Certificate};
 use oxkeeper_config::ServerConfig;
+use oxkeeper_server_peers::handshake::hostname_probe;
+use oxkeeper_server_peers::handshake::security::LinkTls;
+use oxkeeper_server_runtime::tls::{self, Certificate};
 use serde_json::{Value, json};
 
 /// Serialises the active chains, or returns null without quorum TLS.

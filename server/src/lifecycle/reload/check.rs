@@ -9,16 +9,16 @@ use super::launch_context::{Executable, exec_refusal};
 use super::{
     Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import, unlisted,
 };
-use crate::clients::line_ports;
-use crate::dispatch::secure_port::SecurePortFailure;
-use crate::operator::ports::{ADMIN, SECURE_CLIENTS};
 use crate::preflight::{self, Finding};
-use crate::sasl::kerberos_watch;
-use crate::tls::ClientContext;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
+use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
+use oxkeeper_server_operator::ports::{ADMIN, SECURE_CLIENTS};
+use oxkeeper_server_runtime::sasl::kerberos_watch;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_zab::Config;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};

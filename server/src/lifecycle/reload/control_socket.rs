@@ -8,8 +8,8 @@
 //! A *caller* is one connected `oxkeeper reload` command.
 
 use super::Refusal;
-use crate::system::locks::unpoisoned;
 use oxkeeper_kernel::exec;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, geteuid, kill_process, test_kill_process};
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};

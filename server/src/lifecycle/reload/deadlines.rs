@@ -5,9 +5,9 @@
 //! of sockets and deadlines, so that the new binary can start its watchdog before parsing the rest.
 
 use super::handoff;
-use crate::system::clock;
 use oxkeeper_kernel::exec::inherit;
 use oxkeeper_replica::reload::State;
+use oxkeeper_server_runtime::system::clock;
 use rustix::net::{Shutdown, shutdown};
 use std::fs::File;
 use std::io::{self, Read as _, Write};

@@ -3,9 +3,9 @@
 
 use super::handoff;
 use super::ports::{self, ConfiguredPort};
-use crate::peers::handshake::probe;
-use crate::peers::handshake::security::LinkSecurity;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
+use oxkeeper_server_peers::handshake::probe;
+use oxkeeper_server_peers::handshake::security::LinkSecurity;
 use oxkeeper_zab::{Config, HostPort, LearnerPort, MemberAddress, Sid};
 use serde_json::{Value, json};
 use std::net::{Ipv6Addr, SocketAddr};

@@ -30,17 +30,6 @@ use super::launch_context::Executable;
 use super::pause::Slowdown;
 use super::tls_export::{ClientChains, TlsExport};
 use super::{RecoverySpeed, Refusal, Reloader, SignalRequests, check, ensemble};
-use crate::clients::reactor::{Reactor, SharedReactor};
-use crate::clients::tasks::{PendingWork, ReactorTask, ReloadStep, TaskQueues, TlsClients};
-use crate::disk::integrity::{CheckDepth, IntegrityChecker, SharedIntegrityChecker};
-use crate::disk::locks::LockingDisk;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer::{self, RequestedRole};
-use crate::operator::client_admin::ClientAdmin;
-use crate::operator::ports::{CLIENTS, SECURE_CLIENTS};
-use crate::sasl::SaslRegistry;
-use crate::system::clock;
-use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_java_text::bounded;
@@ -49,6 +38,19 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{Busy, PauseLimit};
 use oxkeeper_replica::wire::request::ConnId;
+use oxkeeper_server_node::clients::reactor::{Reactor, SharedReactor};
+use oxkeeper_server_node::clients::tasks::{
+    PendingWork, ReactorTask, ReloadStep, TaskQueues, TlsClients,
+};
+use oxkeeper_server_node::disk::integrity::{CheckDepth, IntegrityChecker, SharedIntegrityChecker};
+use oxkeeper_server_node::disk::locks::LockingDisk;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_node::dispatch::leadership_transfer::{self, RequestedRole};
+use oxkeeper_server_operator::client_admin::ClientAdmin;
+use oxkeeper_server_operator::ports::{CLIENTS, SECURE_CLIENTS};
+use oxkeeper_server_runtime::sasl::SaslRegistry;
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -289,7 +291,9 @@ impl RunningServer {
         // The followers' probes would not notice this, and the successor may need this server.
         // Without client authentication too: the others must connect to its election port.
         let ensemble = dispatcher.services.config.ensemble.as_ref();
-        if let Some(error) = ensemble.and_then(crate::tls::quorum_certificate_error) {
+        if let Some(error) =
+            ensemble.and_then(oxkeeper_server_runtime::tls::quorum_certificate_error)
+        {
             return Err(Refusal::Transfer(format!(
                 "this leader could not join its successor, because its active quorum certificate \
                  is unusable ({error}). Replace the key store at its current path, or restart if \

@@ -8,8 +8,8 @@
 //! The estimate omits fsync time, although a member needs several fsyncs in a row to reload and
 //! rejoin.
 
-use crate::disk::recovery::Recovered;
-use crate::system::clock::{BusyInstant, cpu_time};
+use oxkeeper_server_node::disk::recovery::Recovered;
+use oxkeeper_server_runtime::system::clock::{BusyInstant, cpu_time};
 use oxkeeper_store::store::ReplaySize;
 use oxkeeper_tree::Tree;
 use rustix::time::ClockId;

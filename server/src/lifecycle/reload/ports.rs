@@ -2,11 +2,11 @@
 //! Unchanged ports keep their sockets. New ports are test-bound beforehand, so that a conflict
 //! refuses the reload instead of killing the server.
 
-use crate::clients::line_ports;
 use crate::lifecycle::listeners::has_plain_port;
-use crate::operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
 use oxkeeper_config::{MetricsProvider, ServerConfig};
 use oxkeeper_net::Listener;
+use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 

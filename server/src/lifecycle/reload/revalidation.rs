@@ -19,11 +19,11 @@
 //! | TLS settings, trust store, CRLs or `x509` identities changed | See `tls_import` |
 
 use super::handoff;
-use crate::sasl::SaslRegistry;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::reload::Connection;
+use oxkeeper_server_runtime::sasl::SaslRegistry;
 use oxkeeper_tls::Family;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub(super) fn auth_settings(
 fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
     let access = &config.access;
     let security = &config.security;
-    let tls = crate::tls::options(config, Family::Client);
+    let tls = oxkeeper_server_runtime::tls::options(config, Family::Client);
     json!({
         "asks_for_certificate": tls.is_ok_and(|options| options.asks_for_certificate()),
         "digest": access.digest_auth_enabled.then_some(&access.digest_algorithm),
@@ -163,9 +163,9 @@ impl<'a> Revalidator<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sasl::scheme_options_with_registry;
     use oxkeeper_config::args::{self, Invocation};
     use oxkeeper_monitor::metrics::Metrics;
+    use oxkeeper_server_runtime::sasl::scheme_options_with_registry;
     use std::sync::Arc;
 
     fn server(properties: &str) -> (ServerConfig, Schemes, Arc<SaslRegistry>) {

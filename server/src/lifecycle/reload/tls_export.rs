@@ -10,10 +10,10 @@
 //! | verdict, if the binary reads that layout | `format` again; `stores`: the fingerprint of its trust store and CRLs, and the trusted certificates in use; `trusted`: a digit per chain, as far as time allowed |
 
 use super::handoff::{self, ChainStatus};
-use crate::clients::reactor::SharedReactor;
-use crate::clients::revocation::distinct_chains;
 use oxkeeper_net::Encrypted;
 use oxkeeper_replica::reload::Connection;
+use oxkeeper_server_node::clients::reactor::SharedReactor;
+use oxkeeper_server_node::clients::revocation::distinct_chains;
 use oxkeeper_tls::HANDOFF_FORMAT;
 use serde_json::{Value, json};
 use std::collections::HashMap;

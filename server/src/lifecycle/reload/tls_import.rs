@@ -3,12 +3,12 @@
 //! a new handshake would refuse or give other identities. `tls_export` describes the messages.
 
 use super::handoff::{self, ChainStatus};
-use crate::tls::ClientContext;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_net::{Encrypted, RecordLayer as _};
 use oxkeeper_replica::reload::Connection;
 use oxkeeper_sasl::X509Scheme;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_tls::{ClientPolicy, HANDOFF_FORMAT, Records};
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -86,7 +86,7 @@ impl<'a> TlsImport<'a> {
         Self {
             is_check_current: checked.is_some(),
             policy,
-            x509: crate::sasl::x509_scheme(config),
+            x509: oxkeeper_server_runtime::sasl::x509_scheme(config),
             validated: HashMap::new(),
             validation_time: Duration::ZERO,
         }

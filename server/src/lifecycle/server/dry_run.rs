@@ -2,13 +2,13 @@
 //! start on a disk that tests permissions and discards all changes.
 
 use super::open::open_peer;
-use crate::disk::locks::LockingDisk;
-use crate::disk::recovery::{Recovered, recover_on};
 use crate::preflight::Finding;
-use crate::system::clock;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_proto::Standing;
+use oxkeeper_server_node::disk::locks::LockingDisk;
+use oxkeeper_server_node::disk::recovery::{Recovered, recover_on};
+use oxkeeper_server_runtime::system::clock;
 use oxkeeper_store::recovery::check_log_copies;
 use oxkeeper_store::{DiskRef, LogHandoff, Store, names};
 

@@ -1,15 +1,8 @@
 //! The first half of startup: loads the credentials, binds the client ports and recovers the data.
 
 use super::{Opened, Process};
-use crate::disk::recovery::{self, Recovered};
-use crate::disk::{session_key, session_log};
-use crate::dispatch::secure_port::SecurePort;
-use crate::dispatch::services::{Services, StartupState};
 use crate::lifecycle::listeners::{Listeners, address_of};
 use crate::lifecycle::reload::{InheritedState, RecoverySpeed, SignalRequests};
-use crate::sasl::{self, SaslRegistry};
-use crate::system::clock;
-use crate::tls::ClientContext;
 use log::{info, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::{Failure, MetricsProvider, ServerConfig};
@@ -19,6 +12,13 @@ use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_replica::core::{Core, CoreOptions};
 use oxkeeper_replica::wire::request::Now;
+use oxkeeper_server_node::disk::recovery::{self, Recovered};
+use oxkeeper_server_node::disk::{session_key, session_log};
+use oxkeeper_server_node::dispatch::secure_port::SecurePort;
+use oxkeeper_server_node::dispatch::services::{Services, StartupState};
+use oxkeeper_server_runtime::sasl::{self, SaslRegistry};
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{DurableState, Peer};

@@ -2,32 +2,32 @@
 //! it, and reports readiness.
 
 use super::{Opened, Server};
-use crate::clients::{line_ports, tasks};
-use crate::disk::restore::RestoreRequest;
-use crate::disk::snapshots::Need;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::services::Services;
 use crate::lifecycle::operator_ports::OperatorPorts;
 use crate::lifecycle::reload::{RunningServer, Slowdown, StateSize};
 use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{
     LogThread, open_reactors, start_background_threads, start_peers, start_reactors, start_workers,
 };
-use crate::operator::client_admin::ClientAdmin;
-use crate::operator::membership::Membership;
-use crate::operator::peer_checks;
-use crate::peers::handshake::security::LinkSecurity;
-use crate::peers::peer_thread::PeerSockets;
-use crate::system::clock;
-use crate::system::locks::unpoisoned;
-use crate::system::thread_group::ThreadGroup;
-use crate::tls::ClientContext;
 use log::info;
 use oxkeeper_config::Failure;
 use oxkeeper_ledger::writer::ReplayStats;
 use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_replica::core::Core;
+use oxkeeper_server_node::clients::{line_ports, tasks};
+use oxkeeper_server_node::disk::restore::RestoreRequest;
+use oxkeeper_server_node::disk::snapshots::Need;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_node::dispatch::reactor_handle::ReactorHandle;
+use oxkeeper_server_node::dispatch::services::Services;
+use oxkeeper_server_operator::client_admin::ClientAdmin;
+use oxkeeper_server_operator::membership::Membership;
+use oxkeeper_server_operator::peer_checks;
+use oxkeeper_server_peers::handshake::security::LinkSecurity;
+use oxkeeper_server_peers::peer_thread::PeerSockets;
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
+use oxkeeper_server_runtime::system::thread_group::ThreadGroup;
+use oxkeeper_server_runtime::tls::ClientContext;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -8,13 +8,13 @@ use super::{
     ENSEMBLE_INTERVAL, ENSEMBLE_TIMEOUT, Exec, POLL_INTERVAL, THREAD_TIMEOUT, stuck_log,
     unusable_files, wait_until,
 };
-use crate::disk::integrity::{CheckDepth, IntegrityChecker};
-use crate::disk::transaction_writer::PausedWriter;
 use crate::lifecycle::reload::pause::Slowdown;
 use crate::lifecycle::reload::{Refusal, SignalRequests, StateSize};
-use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_replica::reload::PauseLimit;
+use oxkeeper_server_node::disk::integrity::{CheckDepth, IntegrityChecker};
+use oxkeeper_server_node::disk::transaction_writer::PausedWriter;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
 use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
 use std::time::{Duration, Instant};
 

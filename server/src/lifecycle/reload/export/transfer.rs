@@ -6,14 +6,10 @@ use super::{
     Baseline, Exec, GRACE_PERIOD, POLL_INTERVAL, read_configuration, stuck_log, unusable_files,
     wait_until,
 };
-use crate::clients::reactor::Reactor;
-use crate::disk::transaction_writer::PausedWriter;
 use crate::lifecycle::reload::deadlines::{self, DeadlineTable};
 use crate::lifecycle::reload::handoff::{self, DroppedConnection, HandoffState};
 use crate::lifecycle::reload::launch_context::exec_refusal;
 use crate::lifecycle::reload::{Refusal, SignalRequests, import, revalidation};
-use crate::system::clock;
-use crate::system::locks::unpoisoned;
 use log::info;
 use oxkeeper_config::{ServerConfig, args};
 use oxkeeper_kernel::exec::memory_file;
@@ -22,6 +18,10 @@ use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State};
 use oxkeeper_replica::wire::request::ConnId;
+use oxkeeper_server_node::clients::reactor::Reactor;
+use oxkeeper_server_node::disk::transaction_writer::PausedWriter;
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
 use oxkeeper_tree::Tree;
 use serde_json::Value;
 use std::collections::BTreeSet;

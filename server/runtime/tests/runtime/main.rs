@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-server-runtime`.
+
+mod sasl;
+mod tls;

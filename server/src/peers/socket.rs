@@ -1,9 +1,0 @@
-//! The TCP connections between servers, whatever they carry: name resolution, connecting, listening
-//! and the byte stream.
-
-pub(super) mod connection;
-pub(super) mod dial;
-pub(crate) mod listen;
-pub mod loopback;
-pub(crate) mod names;
-pub(super) mod transport;
