@@ -17,11 +17,7 @@ const CONSOLE: &str = "the console, its API and top show znodes and clients only
 const OPERATIONS: &str = "from other machines, operations such as log_level, move_leader and \
                           shed_connections need the superuser. With oxkeeper.admin.requireAuth, \
                           local callers do too";
-const HIDDEN_PATHS: &str = "over HTTP, dump, watches and watches_by_path omit the paths that ACLs \
-                            hide from the caller. Collectors that need them must authenticate";
 
-/// The first release of Oxkeeper that distinguishes local from remote callers.
-const FIRST_RESTRICTED: Release = Release(0, 9, 0);
 /// The first release in which an entry in the ACL of `/` does not replace the superuser.
 const FIRST_SUPERUSER_ONLY: Release = Release(0, 10, 0);
 
@@ -41,9 +37,8 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
         return vec![OPENED];
     }
 
-    let was_open = reports.replaced_oxkeeper.is_some_and(|release| release < FIRST_RESTRICTED);
     let is_reachable = admin.address.is_none_or(|address| !address.is_loopback());
-    let had_snapshots = (was_open || zookeeper >= Some(Release(3, 9, 0)))
+    let had_snapshots = zookeeper >= Some(Release(3, 9, 0))
         && (admin.snapshot.is_enabled() || admin.restore.is_enabled());
 
     let trusted_acl = reports.replaced_oxkeeper.is_some_and(|it| it < FIRST_SUPERUSER_ONLY);
@@ -60,12 +55,8 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
 
     [
         (BACKUPS, had_snapshots || had_acl_backups || has_no_backup_user),
-        (
-            CONSOLE,
-            admin.console == Exposure::Implicit && (expects_proxy || was_open && is_reachable),
-        ),
+        (CONSOLE, admin.console == Exposure::Implicit && expects_proxy),
         (OPERATIONS, trusted_acl && (is_reachable || expects_proxy || admin.requires_auth)),
-        (HIDDEN_PATHS, was_open),
     ]
     .into_iter()
     .filter_map(|(warning, applies)| applies.then_some(warning))
@@ -80,7 +71,6 @@ mod tests {
 
     #[test]
     fn callers_that_gain_or_lose_access_are_reported() {
-        let old = "3.9.6-oxkeeper-0.8.0";
         let granted = "admin.snapshot.enabled=true\noxkeeper.console.enabled=true\n\
                        oxkeeper.admin.requireAuth=true";
         for (lines, version, expected) in [
@@ -96,9 +86,6 @@ mod tests {
             ("", "3.9.6-oxkeeper-0.9.0", &[OPERATIONS]),
             ("admin.serverAddress=127.0.0.1", "3.9.6-oxkeeper-0.9.0", &[]),
             (granted, "3.9.6-oxkeeper-0.9.0", &[BACKUPS, OPERATIONS]),
-            ("", old, &[BACKUPS, CONSOLE, OPERATIONS, HIDDEN_PATHS]),
-            ("admin.serverAddress=127.0.0.1", old, &[BACKUPS, HIDDEN_PATHS]),
-            (granted, old, &[BACKUPS, OPERATIONS, HIDDEN_PATHS]),
             ("admin.snapshot.enabled=false\nadmin.restore.enabled=false", "3.9.7", &[]),
             ("oxkeeper.admin.hostNames=zk1.example.com", "", &[CONSOLE]),
             ("oxkeeper.admin.snapshot.requireAuth=true", "", &[BACKUPS]),

@@ -143,11 +143,11 @@ fn upgrades(service: &Service) {
     service.run_ok(&policy("reload"), Effect::None, "a restart would lose data");
     service.run_ok(UPGRADE, Effect::Reload, "were repaired");
 
-    // The units of earlier versions leave no note. They are not restarted into a wrong zoo.cfg.
+    // Without its note, the unit counts as changed. It is not restarted into a wrong zoo.cfg.
     root.run_ok(&format!("rm -r /run/oxkeeper; {BREAK}"));
     service.run_ok(UPGRADE, Effect::None, "tickTime");
     root.run_ok(REPAIR);
-    service.run_ok(UPGRADE, Effect::Restart, "cannot reload");
+    service.run_ok(UPGRADE, Effect::Restart, "has changed");
 
     // The server itself asks for a restart.
     root.run_ok(

@@ -61,7 +61,7 @@ pub enum SessionActivity {
     Disconnected {
         /// The address of its client.
         address: SocketAddr,
-        /// The zxid of its last reply, if that is known. Oxkeeper 0.5.0 did not write it.
+        /// The zxid of its last reply. The field is optional, and old records lack it.
         last_zxid: Option<Zxid>,
     },
     /// An operator has ended the session.

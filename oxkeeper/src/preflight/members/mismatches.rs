@@ -1,5 +1,5 @@
 //! Reports running members whose data differs from another's. A change of leader or software can
-//! then decide for the wrong data, because ZooKeeper and 0.8.0 take part in no digest poll.
+//! then decide for the wrong data, because ZooKeeper takes part in no digest poll.
 
 use crate::ensemble::probe::ServerInfo;
 use crate::preflight::Report;

@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(chosen(&[unconfirmed(100)], false), None);
         assert_eq!(chosen(&[confirmed(100)], false), Some(1));
 
-        // The session log of Oxkeeper 0.5.0 has no last replies.
+        // The last reply is optional in the session log.
         let unknown = SessionConnection { is_confirmed: None, ..unconfirmed(100) };
         assert_eq!(chosen(&[unknown], false), Some(1));
     }

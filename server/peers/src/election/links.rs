@@ -232,12 +232,7 @@ impl ElectionLinks {
     /// Adopts the committed configuration and the proposed one. Listeners move if our own addresses
     /// have changed; connections stay. A server that has left the ensemble keeps its addresses, as
     /// in Java.
-    pub fn set_config(
-        &mut self,
-        registry: &Registry,
-        config: &Config,
-        next: Option<&Config>,
-    ) {
+    pub fn set_config(&mut self, registry: &Registry, config: &Config, next: Option<&Config>) {
         self.members.clear();
         let configs = self.listed.iter().chain(next).chain([config]);
         for (sid, member) in configs.flat_map(|config| &config.members) {
@@ -319,12 +314,7 @@ impl ElectionLinks {
 
     /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
     /// it. If there is no connection to the receiver, dials it at a limited rate.
-    pub fn send_heartbeat(
-        &mut self,
-        registry: &Registry,
-        heartbeat: &LeaseMessage,
-        now_ms: u64,
-    ) {
+    pub fn send_heartbeat(&mut self, registry: &Registry, heartbeat: &LeaseMessage, now_ms: u64) {
         let remote = self.remote(registry, heartbeat.to());
         let Some(token) = remote.link else {
             if now_ms >= remote.on_demand_dial_ms.max(remote.backoff_until_ms) {

@@ -90,7 +90,7 @@ impl LinkTls {
 }
 
 /// Whether the operator has left `ssl.quorum.hostnameVerification` unset.
-pub(super) fn is_verified_by_default(config: &ServerConfig) -> bool {
+fn is_verified_by_default(config: &ServerConfig) -> bool {
     !config.security.tls.0.contains_key("ssl.quorum.hostnameVerification")
 }
 

@@ -56,8 +56,6 @@ pub(super) fn build_input(
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
         "content": content.map(handoff::to_base64),
-        // Without this, 0.8.0 would verify the files again.
-        "are_files_verified": true,
         "kerberos": kerberos_watch::export(),
         "fixed": immutable_settings(config),
         "ports": bound_ports.collect::<Vec<_>>(),
@@ -193,8 +191,7 @@ pub(crate) fn check_in_child(request: Request) {
     let verdict = match validate(request, &check_input) {
         Ok(config) => {
             let tls = tls_import::check_chains(&config, &check_input["tls"], started);
-            // Without `skips_covered_log`, 0.8.0 would overestimate the pause.
-            json!({"verdict": "good", "skips_covered_log": true, "tls": tls})
+            json!({"verdict": "good", "tls": tls})
         }
         Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
         Err(refusal) => json!({"verdict": "restart", "reason": refusal.to_string()}),

@@ -176,7 +176,7 @@ mod tests {
         "was_serving":true}"#;
 
     #[test]
-    fn every_field_of_0_8_0_keeps_its_key_and_its_form() {
+    fn every_released_field_keeps_its_key_and_its_form() {
         let state = r#"{"callers":[[9],[]],"closed":2,"content":"YT3/","dropped_lines":4,
             "endings":[],"left":[[11,-5,"[fe80::1%2]:7"]],"listener":3,"locks":[7],"logs":"text",
             "members":"version=1","mismatch":42,"paused_ms":20,"ports":[["clientPort",6]],

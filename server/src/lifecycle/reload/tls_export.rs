@@ -2,7 +2,7 @@
 //! them, lets it validate their certificate chains before the pause, and exports them.
 //!
 //! The pre-reload check gets the chains, which are public. Only the handoff state gets the keys.
-//! Both messages have a field `tls`, which releases up to 0.8.0 neither read nor write:
+//! Both messages have a field `tls`:
 //!
 //! | message | content of `tls` |
 //! |---|---|

@@ -41,8 +41,8 @@ impl<'a> Downgrade<'a> {
     }
 
     /// Decides how to change a write that a learner has forwarded. If it still has a `create2`, it
-    /// comes from ZooKeeper or from Oxkeeper up to 0.8.0, perhaps through an observer master. They
-    /// reply with a Stat only if the transaction has that type.
+    /// comes from ZooKeeper, perhaps through an observer master. ZooKeeper replies with a Stat
+    /// only if the transaction has that type.
     #[inline]
     pub(super) fn of_forwarded(
         version: Option<ZooKeeperVersion>,

@@ -284,7 +284,7 @@ impl Front {
 const NO_OP: u64 = u64::MAX;
 
 /// The position among the statistics of [`Connection::has_secret_password`]. They are the only part
-/// of the state that can grow without a new version, which 0.8.0 could not read.
+/// of the state that can grow without a new format version.
 const SECRET_PASSWORD_INDEX: usize = 15;
 /// Where the numbers of [`Front::export_hidden_events`] begin, for the same reason.
 const HIDDEN_EVENTS_INDEX: usize = 16;

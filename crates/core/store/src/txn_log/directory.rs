@@ -188,8 +188,7 @@ pub enum Mismatch {
         written_to: PathBuf,
     },
     /// There is no log at all, although `oxkeeper.epochs` names a committed transaction after the
-    /// newest snapshot. This detects the loss without `oxkeeper.logdir`, which Oxkeeper 0.1.0 did
-    /// not write.
+    /// newest snapshot. This detects the loss in a directory without `oxkeeper.logdir`.
     Empty {
         /// The directory in which logs were sought.
         directory: PathBuf,

@@ -23,7 +23,7 @@ const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it be
                     It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
 /// The prefix of the lines that store real hosts for wildcard addresses. These lines precede the
-/// `superseded=` line, where Oxkeeper 0.1.0 skips them.
+/// `superseded=` line, where a reader that does not know them skips them.
 const RESOLVED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";

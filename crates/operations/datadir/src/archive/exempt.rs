@@ -16,7 +16,7 @@ use std::path::Path;
 
 const FILE: &str = "oxkeeper.exempt";
 
-/// The list of exempt snapshots, or `None` if the archive has none, as with Oxkeeper 0.3.0.
+/// The list of exempt snapshots, or `None` for an old archive that has none.
 pub struct Exempt(Option<String>);
 
 impl Exempt {

@@ -268,7 +268,7 @@ fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(Option<String>, Trailer)
     outcome
 }
 
-/// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
+/// Refuses an ACL that would lock out a user. Old exports may have them.
 fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
     match node.masked_id() {
         Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
