@@ -2,8 +2,8 @@
 //! and closes sessions (`endsession`).
 //!
 //! Each server knows only its own connections. The server that receives a request checks the
-//! caller's permissions, queries the others ([`oxkeeper_server_peers::election::rpc`]) and filters the result,
-//! so credentials are never forwarded.
+//! caller's permissions, queries the others ([`oxkeeper_server_peers::election::rpc`]) and filters
+//! the result, so credentials are never forwarded.
 //!
 //! | module | content |
 //! |---|---|

@@ -187,7 +187,7 @@ struct Server {
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
-    /// The sender through which [`oxkeeper_server_node::clients::line_ports`] gets this server's `server.N` line.
+    /// The sender through which the thread `ClientPorts` gets this server's `server.N` line.
     /// That thread exits when all senders are dropped, so this one keeps it running.
     _own_line: mpsc::Sender<Member>,
 }
