@@ -22,6 +22,8 @@ pub struct Identity {
     pub id: Box<str>,
 }
 
+const SUPER_SCHEME: &str = "super";
+
 impl Identity {
     /// Creates an identity.
     pub fn new(scheme: &str, id: &str) -> Self {
@@ -36,7 +38,14 @@ impl Identity {
 
     /// Creates the identity of the superuser, who may do everything.
     pub fn super_user() -> Self {
-        Self::new("super", "")
+        Self::new(SUPER_SCHEME, "")
+    }
+
+    /// Returns whether this identity makes its holder the superuser. The id does not matter: it is
+    /// the subject for a certificate, and otherwise empty.
+    #[inline]
+    pub fn is_super(&self) -> bool {
+        &*self.scheme == SUPER_SCHEME
     }
 
     /// Returns the encoded length of the identity: scheme and id, each with a four-byte length
@@ -49,7 +58,7 @@ impl Identity {
 /// Returns whether these identities are the superuser's, by digest, SASL or certificate.
 #[inline]
 pub fn is_superuser(ids: &[Identity]) -> bool {
-    ids.iter().any(|identity| &*identity.scheme == "super")
+    ids.iter().any(Identity::is_super)
 }
 
 /// Returns whether a connection that has `ids` stays within the limits above if `identity` is
@@ -104,7 +113,7 @@ pub fn user_name(identity: &Identity) -> &str {
 pub fn unmasked_user_name(identity: &Identity) -> &str {
     match &*identity.scheme {
         "digest" => identity.id.split(':').next().unwrap_or_default(),
-        "super" => "",
+        SUPER_SCHEME => "",
         _ => &identity.id,
     }
 }

@@ -7,6 +7,7 @@
 use crate::system::locks::unpoisoned;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_auth::is_superuser;
 use oxkeeper_java_text::bounded;
 use oxkeeper_sasl::{Acceptor, KerberosLogin, Refusal, SaslScheme, Users, Verdict};
 use serde_json::{Value, json};
@@ -147,9 +148,9 @@ impl SaslRegistry {
 
     /// Returns the id of a name, and whether it is a superuser.
     fn rights_of(&self, name: &str) -> Option<(Box<str>, bool)> {
-        // The first identity is the SASL id. Only a superuser has a second one.
-        let mut identities = self.scheme.identities(name).ok()?.into_iter();
-        Some((identities.next()?.id, identities.next().is_some()))
+        let identities = self.scheme.identities(name).ok()?;
+        // The first identity is the SASL id.
+        Some((identities.first()?.id.clone(), is_superuser(&identities)))
     }
 
     /// Returns the hash of a user's password.

@@ -159,7 +159,7 @@ impl<'a> TlsImport<'a> {
 fn has_same_x509_identities(held: &[Identity], expected: &[Identity]) -> bool {
     // The superusers of the other schemes have an empty id.
     let is_from_certificate = |identity: &&Identity| {
-        &*identity.scheme == "x509" || (&*identity.scheme == "super" && !identity.id.is_empty())
+        &*identity.scheme == "x509" || (identity.is_super() && !identity.id.is_empty())
     };
     expected.iter().all(|identity| held.contains(identity))
         && held.iter().filter(is_from_certificate).all(|identity| expected.contains(identity))

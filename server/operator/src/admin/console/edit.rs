@@ -64,7 +64,7 @@ pub(super) fn handle(
 
     let users: Vec<&str> = ids
         .iter()
-        .filter(|identity| !matches!(&*identity.scheme, "ip" | "super"))
+        .filter(|identity| &*identity.scheme != "ip" && !identity.is_super())
         .map(user_name)
         .collect();
     log::info!("Console: {} {action}s {path} as {}", request.peer, users.join(","));
