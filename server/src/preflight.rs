@@ -8,6 +8,7 @@
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::ensemble::hosts_of;
+use oxkeeper_config::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
 use oxkeeper_config::{
     EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, Failure, MetricsProvider, ServerConfig,
 };
@@ -193,7 +194,7 @@ pub fn check_ports_replacing(
     // server starts without it. It is bound last, so that such a conflict is reported as a warning
     // about this port, and not as a failure of the other one.
     if let Some(address) = line_ports::configured_address(config) {
-        ports.check("secureClientPort", address.port(), None, |_| bind_listener(config, address));
+        ports.check(SECURE_CLIENTS, address.port(), None, |_| bind_listener(config, address));
     }
     ports.findings
 }
@@ -280,12 +281,12 @@ impl Ports {
         let bind = |port| http::bind(address, port);
 
         if tls.is_none_or(|tls| !tls.is_only_port) {
-            self.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), bind);
+            self.check(METRICS, port, Some(EXIT_UNEXPECTED_ERROR), bind);
         }
         // If HTTP and HTTPS have the same port number, they share the socket that was checked
         // above.
         if let Some(tls) = tls.filter(|tls| tls.is_only_port || tls.port != port) {
-            self.check("metricsProvider.httpsPort", tls.port, Some(EXIT_UNEXPECTED_ERROR), bind);
+            self.check(SECURE_METRICS, tls.port, Some(EXIT_UNEXPECTED_ERROR), bind);
         }
     }
 
@@ -294,17 +295,15 @@ impl Ports {
         // An ensemble member starts even if its AdminServer cannot, so only a standalone server
         // fails.
         let exit_code = config.ensemble.is_none().then_some(EXIT_ADMIN_SERVER);
-        self.check("admin.serverPort", admin.port, exit_code, |port| {
-            http::bind(admin.address, port)
-        });
+        self.check(ADMIN, admin.port, exit_code, |port| http::bind(admin.address, port));
     }
 
     fn check_clients(&mut self, config: &ServerConfig) {
-        self.check("clientPort", config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| {
+        self.check(CLIENTS, config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| {
             bind_listener(config, config.client_address())
         });
         if let Some(address) = config.security.secure_client_address {
-            self.check("secureClientPort", address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| {
+            self.check(SECURE_CLIENTS, address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| {
                 bind_listener(config, address)
             });
         }
@@ -321,7 +320,7 @@ impl Ports {
         let exit_code = has_one_address.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT);
 
         for own in ensemble.own_addresses() {
-            let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
+            let host = ensemble.listen_host(own);
             let bind = |port| {
                 bind_listener(config, probe::own_address(host, port)?).map_err(|error| {
                     let advice = my_id_advice(&error, ensemble.my_id);

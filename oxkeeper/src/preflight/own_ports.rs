@@ -1,10 +1,8 @@
 //! Tells the ports that the replaced server will release from those that another process holds.
 
-use oxkeeper_config::{MetricsProvider, ServerConfig};
+use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::listeners::Listener;
-use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs as _};
-
-const ALL_ADDRESSES: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+use std::net::{SocketAddr, ToSocketAddrs as _};
 
 /// Returns the ports of this configuration that are in use now, but only by the server to be
 /// replaced. They will be free once that server has stopped.
@@ -12,9 +10,10 @@ pub(super) fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16
     let wanted = listen_addresses(config);
     let is_in_the_way = |listener: &&Listener| {
         let bound = listener.address;
-        wanted.iter().any(|(ip, port)| {
-            let overlaps = *ip == bound.ip() || ip.is_unspecified() || bound.ip().is_unspecified();
-            *port == bound.port() && overlaps
+        wanted.iter().any(|address| {
+            let ip = address.ip();
+            let overlaps = ip == bound.ip() || ip.is_unspecified() || bound.ip().is_unspecified();
+            address.port() == bound.port() && overlaps
         })
     };
 
@@ -24,40 +23,21 @@ pub(super) fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16
     ports.filter(|port| foreign.iter().all(|other| other.address.port() != *port)).collect()
 }
 
-fn listen_addresses(config: &ServerConfig) -> Vec<(IpAddr, u16)> {
-    let mut addresses = Vec::new();
-    for address in
-        config.security.secure_client_address.into_iter().chain([config.client_address()])
-    {
-        addresses.push((address.ip(), address.port()));
-    }
-
+fn listen_addresses(config: &ServerConfig) -> Vec<SocketAddr> {
+    let mut addresses: Vec<_> = config.configured_ports().iter().map(|it| it.address).collect();
     if let Some(line) = &config.security.secure_line_address {
         addresses.extend(resolve(&line.host, line.port));
     }
-
-    let operator = &config.operator;
-    if let Some(admin) = &operator.admin {
-        addresses.push((admin.address.unwrap_or(ALL_ADDRESSES), admin.port));
-    }
-    if let MetricsProvider::Prometheus { address, port, .. } = operator.metrics {
-        let ip = address.unwrap_or(ALL_ADDRESSES);
-        addresses.push((ip, port));
-        addresses.extend(operator.metrics_tls.as_ref().map(|tls| (ip, tls.port)));
-    }
-
     if let Some(ensemble) = &config.ensemble {
         for own in ensemble.own_addresses() {
-            let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-            addresses.extend(resolve(host, own.election_port));
+            addresses.extend(resolve(ensemble.listen_host(own), own.election_port));
         }
     }
     addresses
 }
 
-fn resolve(host: &str, port: u16) -> impl Iterator<Item = (IpAddr, u16)> {
-    let resolved = (host, port).to_socket_addrs().into_iter().flatten();
-    resolved.map(|address| (address.ip(), address.port()))
+fn resolve(host: &str, port: u16) -> impl Iterator<Item = SocketAddr> {
+    (host, port).to_socket_addrs().into_iter().flatten()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ mod snapshot_commands;
 use crate::client_admin::ClientAdmin;
 use crate::client_admin::throttle::Throttle;
 use crate::https;
-use crate::ports::{ADMIN, Sockets};
+use crate::ports::Sockets;
 use crate::refusal::Refusal;
 use crate::views::Views;
 use authorization::{Denial, authorize, listing_identities, namespaces_for};
@@ -34,6 +34,7 @@ use operations::{
 use oxkeeper_admin_api::commands::TraceMask;
 use oxkeeper_admin_api::routes::{Route, TraceMaskQuery};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
+use oxkeeper_config::ports::ADMIN;
 use oxkeeper_config::{AdminConfig, Failure, MetricsProvider, ServerConfig};
 use oxkeeper_monitor::admin::access::Access;
 use oxkeeper_monitor::admin::commands::{AdminCommand, AdminView, NOT_SERVING};

@@ -3,9 +3,10 @@
 //! restore it reports only process metrics.
 
 use crate::https;
-use crate::ports::{METRICS, SECURE_METRICS, Sockets};
+use crate::ports::Sockets;
 use crate::views::{Namespaces, Views};
 use log::info;
+use oxkeeper_config::ports::{METRICS, SECURE_METRICS};
 use oxkeeper_config::{Failure, MetricsProvider, ServerConfig};
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
 use oxkeeper_monitor::admin::metrics_page;
@@ -37,19 +38,19 @@ impl MetricsServer {
         config: &ServerConfig,
         sockets: &mut Sockets,
     ) -> Result<Option<Arc<Self>>, Failure> {
-        let MetricsProvider::Prometheus { address, port, process_info } = config.operator.metrics
+        let MetricsProvider::Prometheus { address, process_info, .. } = config.operator.metrics
         else {
             return Ok(None);
         };
         let server = Arc::new(Self { process_info, views: RwLock::default() });
 
-        // With the same number in both options, one socket serves both protocols.
-        let tls = config.operator.metrics_tls.as_ref();
-        let is_shared = tls.is_some_and(|tls| !tls.is_only_port && tls.port == port);
-        if tls.is_none_or(|tls| !tls.is_only_port) && !is_shared {
+        let plain_port = config.plain_metrics_port();
+        if let Some(port) = plain_port {
             server.listen(sockets, address, port, None)?;
         }
-        if let Some(tls) = tls {
+        if let Some(tls) = &config.operator.metrics_tls {
+            // With the same number in both options, one socket serves both protocols.
+            let is_shared = plain_port.is_none() && !tls.is_only_port;
             let mode = if is_shared { PortMode::Either } else { PortMode::Tls };
             let tls_port = https::metrics_tls(config, tls, mode)?;
             server.listen(sockets, address, tls.port, Some(tls_port))?;

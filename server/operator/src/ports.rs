@@ -1,6 +1,7 @@
 //! Tracks the listening sockets by option name, so that a reload can pass them on. Also lists the
 //! bound ports with their TLS and authentication requirements for the health report.
 
+use oxkeeper_config::ports::{ADMIN, METRICS, SECURE_METRICS};
 use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::health::{Port, PortTls, UnservedPort};
 use oxkeeper_server_node::dispatch::services::Services;
@@ -8,13 +9,6 @@ use oxkeeper_server_runtime::tls::{self, ClientAuth, Family};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
-
-/// The options that name ports. A reload hands each listening socket over under its option.
-pub const CLIENTS: &str = "clientPort";
-pub const SECURE_CLIENTS: &str = "secureClientPort";
-pub const ADMIN: &str = "admin.serverPort";
-pub const METRICS: &str = "metricsProvider.httpPort";
-pub const SECURE_METRICS: &str = "metricsProvider.httpsPort";
 
 /// Listening sockets, by option.
 #[derive(Default)]

@@ -2,12 +2,13 @@
 //! a reload. Bind errors name the option to change.
 
 use log::info;
+use oxkeeper_config::ports::{CLIENTS, SECURE_CLIENTS};
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_net::{ConnectionLimits, Listener};
 use oxkeeper_server_node::clients::client_port::{bind_failure, connection_limits};
 use oxkeeper_server_node::clients::line_ports;
 use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
-use oxkeeper_server_operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
+use oxkeeper_server_operator::ports::Sockets;
 use oxkeeper_server_runtime::tls::ClientContext;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -26,15 +27,6 @@ pub(crate) struct Listeners {
     pub secure_limits: Arc<ConnectionLimits>,
 }
 
-/// Returns whether there is a plaintext client port. Port 0 normally lets the system choose one. It
-/// means no port if the configuration has only a TLS port, or if it gives an ensemble member no
-/// client port at all.
-pub(super) fn has_plain_port(config: &ServerConfig) -> bool {
-    let is_absent = config.security.is_secure_only
-        || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.has_client_port);
-    config.clients.client_port != 0 || !is_absent
-}
-
 impl Listeners {
     /// Binds the ports that the configuration has, unless they are inherited. A member may have
     /// none.
@@ -43,7 +35,7 @@ impl Listeners {
         client_tls: &ClientContext,
         sockets: &mut Sockets,
     ) -> Result<Self, Failure> {
-        let plain = if has_plain_port(config) {
+        let plain = if config.has_plain_port() {
             let display_address = match config.clients.client_port_address {
                 Some(_) => config.client_address().to_string(),
                 None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),

@@ -256,21 +256,19 @@ impl EnsembleConfig {
         hosts_of(&config, last_seen.as_ref())
     }
 
+    /// Returns the host to which this server binds the ports of one of its own addresses.
+    #[must_use]
+    pub fn listen_host<'a>(&self, own: &'a MemberAddress) -> &'a str {
+        if self.options.quorum_listen_on_all_ips { "::" } else { &own.host }
+    }
+
     /// Returns the addresses on which this server accepts learners.
     #[must_use]
     pub fn own_learner_addresses(&self, port: LearnerPort) -> Vec<HostPort> {
-        let host = |address: &MemberAddress| {
-            if self.options.quorum_listen_on_all_ips {
-                "::".to_owned()
-            } else {
-                address.host.clone()
-            }
-        };
-
         let mut addresses: Vec<HostPort> = self
             .own_addresses()
             .iter()
-            .map(|address| HostPort { host: host(address), port: self.port(address, port) })
+            .map(|own| HostPort { host: self.listen_host(own).into(), port: self.port(own, port) })
             .collect();
         addresses.dedup();
         addresses

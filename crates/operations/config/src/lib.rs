@@ -11,6 +11,7 @@
 //! | `message_text` | makes non-ASCII text of zoo.cfg readable in messages |
 //! | `components` | the options of other crates, made from the configuration |
 //! | [`ensemble`], `operator` | the options of members, the AdminServer, metrics and logs |
+//! | [`ports`] | the client and HTTP ports that the server binds |
 //! | `failure` | the fatal error of a server, and its exit codes |
 //! | `secrets` | masks secrets as `***` |
 //! | [`security_settings`] | finds the security settings that the operator has requested |
@@ -39,6 +40,7 @@ mod key;
 mod manual;
 mod message_text;
 mod operator;
+pub mod ports;
 pub mod rate_limits;
 mod rows;
 mod secrets;

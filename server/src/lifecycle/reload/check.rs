@@ -11,12 +11,12 @@ use super::{
 };
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
+use oxkeeper_config::ports::{ADMIN, ConfiguredPort, SECURE_CLIENTS};
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
 use oxkeeper_server_node::clients::line_ports;
 use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
-use oxkeeper_server_operator::ports::{ADMIN, SECURE_CLIENTS};
 use oxkeeper_server_runtime::sasl::kerberos_watch;
 use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_zab::Config;
@@ -275,7 +275,7 @@ fn check_ports(
     mut bound_ports: Vec<(String, SocketAddr)>,
     needs_admin: bool,
 ) -> Result<(), String> {
-    let mut wanted = ports::configured_ports(config);
+    let mut wanted = config.configured_ports();
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
 
     // A server can start without the TLS port of its `server.N` line, but a reload must not lose a
@@ -287,7 +287,7 @@ fn check_ports(
         let address = prepared.map_err(|SecurePortFailure { port, reason }| {
             format!("cannot serve the TLS port {port} of this server's server.N line: {reason}")
         })?;
-        wanted.push(ports::ConfiguredPort { option: SECURE_CLIENTS, address });
+        wanted.push(ConfiguredPort { option: SECURE_CLIENTS, address });
     }
 
     bound_ports.extend(ensemble::bound_election_ports(check_input));

@@ -2,7 +2,8 @@
 //! bind its election port, and to connect and authenticate to the leader.
 
 use super::handoff;
-use super::ports::{self, ConfiguredPort};
+use super::ports;
+use oxkeeper_config::ports::ConfiguredPort;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_server_peers::handshake::probe;
 use oxkeeper_server_peers::handshake::security::LinkSecurity;
@@ -19,10 +20,7 @@ fn addresses(members: &Config, sid: Sid) -> &[MemberAddress] {
 
 /// Returns this server's election addresses under `members`.
 pub(super) fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(String, u16)> {
-    let port = |own: &MemberAddress| {
-        let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-        (host.to_owned(), own.election_port)
-    };
+    let port = |own: &MemberAddress| (ensemble.listen_host(own).to_owned(), own.election_port);
     addresses(members, ensemble.my_id).iter().map(port).collect()
 }
 

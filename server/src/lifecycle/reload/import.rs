@@ -191,7 +191,7 @@ impl InheritedState {
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
     pub(crate) fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
-        let mut configured = ports::configured_ports(config);
+        let mut configured = config.configured_ports();
         configured.extend(ports::line_port(config));
         ports::assign_listeners(configured, std::mem::take(&mut self.ports))
     }

@@ -2,65 +2,31 @@
 //! Unchanged ports keep their sockets. New ports are test-bound beforehand, so that a conflict
 //! refuses the reload instead of killing the server.
 
-use crate::lifecycle::listeners::has_plain_port;
-use oxkeeper_config::{MetricsProvider, ServerConfig};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_config::ports::{ConfiguredPort, SECURE_CLIENTS};
 use oxkeeper_net::Listener;
 use oxkeeper_server_node::clients::line_ports;
-use oxkeeper_server_operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 
-/// A port that a configuration needs.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ConfiguredPort {
-    pub option: &'static str,
-    pub address: SocketAddr,
-}
-
-/// Returns the client and admin ports, except for [`line_port`].
-pub(super) fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
-    let at = |host: Option<IpAddr>, port| {
-        SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
-    };
-    let mut ports = vec![
-        (CLIENTS, has_plain_port(config).then(|| config.client_address())),
-        (SECURE_CLIENTS, config.security.secure_client_address),
-        (ADMIN, config.operator.admin.as_ref().map(|admin| at(admin.address, admin.port))),
-    ];
-
-    if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
-        let secured = config.operator.metrics_tls.as_ref();
-        let has_plain = secured.is_none_or(|secured| !secured.is_only_port && secured.port != port);
-
-        ports.push((METRICS, has_plain.then(|| at(address, port))));
-        ports.push((SECURE_METRICS, secured.map(|secured| at(address, secured.port))));
-    }
-    ports
-        .into_iter()
-        .filter_map(|(option, at)| Some(ConfiguredPort { option, address: at? }))
-        .collect()
-}
-
-/// Returns the TLS port of this server's `server.N` line. It is separate from [`configured_ports`]
-/// because the server can start even if this port cannot be opened.
+/// Returns the TLS port of this server's `server.N` line. Unlike with
+/// [`ServerConfig::configured_ports`], the server can start even if this port cannot be opened.
 pub(super) fn line_port(config: &ServerConfig) -> Option<ConfiguredPort> {
     let address = line_ports::configured_address(config)?;
     Some(ConfiguredPort { option: SECURE_CLIENTS, address })
 }
 
-impl ConfiguredPort {
-    /// Returns whether the socket bound for `option` can be reused. Port 0 reuses the socket of the
-    /// same option.
-    fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
-        let is_same_host = if self.address.ip().is_unspecified() {
-            bound.ip().is_unspecified() && !(oxkeeper_net::is_ipv4_only() && bound.is_ipv6())
-        } else {
-            self.address.ip().to_canonical() == bound.ip().to_canonical()
-        };
-        let port = self.address.port();
-        let is_same_port = if port == 0 { option == self.option } else { port == bound.port() };
-        is_same_host && is_same_port
-    }
+/// Returns whether the socket bound for `option` can be reused for `wanted`. Port 0 reuses the
+/// socket of the same option.
+fn is_served_by(wanted: ConfiguredPort, option: &str, bound: SocketAddr) -> bool {
+    let is_same_host = if wanted.address.ip().is_unspecified() {
+        bound.ip().is_unspecified() && !(oxkeeper_net::is_ipv4_only() && bound.is_ipv6())
+    } else {
+        wanted.address.ip().to_canonical() == bound.ip().to_canonical()
+    };
+    let port = wanted.address.port();
+    let is_same_port = if port == 0 { option == wanted.option } else { port == bound.port() };
+    is_same_host && is_same_port
 }
 
 /// Returns whether two addresses cannot be bound at once.
@@ -83,7 +49,7 @@ pub(super) fn assign_listeners(
     configured.sort_by_key(|configured| configured.address.port() == 0);
     let find = |configured: ConfiguredPort| {
         let serves = |(option, socket): &(String, TcpListener)| {
-            socket.local_addr().is_ok_and(|bound| configured.is_served_by(option, bound))
+            socket.local_addr().is_ok_and(|bound| is_served_by(configured, option, bound))
         };
         Some((configured.option, sockets.swap_remove(sockets.iter().position(serves)?).1))
     };
@@ -105,7 +71,7 @@ pub(super) fn check_bindable(
             let other = other.option;
             return Err(format!("{option} {port} conflicts with {other}: change one of them"));
         }
-        if bound_ports.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
+        if bound_ports.iter().any(|(option, bound)| is_served_by(*new, option, *bound)) {
             continue;
         }
 
@@ -130,6 +96,7 @@ pub(super) fn check_bindable(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_config::ports::{ADMIN, CLIENTS};
 
     fn address(text: &str) -> SocketAddr {
         text.parse().expect("an address")
@@ -149,7 +116,7 @@ mod tests {
         ] {
             let configured = ConfiguredPort { option: CLIENTS, address: address(configured) };
             assert_eq!(
-                configured.is_served_by(option, address(bound)),
+                is_served_by(configured, option, address(bound)),
                 expected,
                 "{configured:?} {bound}"
             );
