@@ -1,7 +1,7 @@
 //! Predicts for `preflight` whether a server would accept its data. It calls the functions of a
 //! start on a disk that tests permissions and discards all changes.
 
-use super::open::open_peer;
+use super::open::{load_epochs, open_peer};
 use crate::preflight::Finding;
 use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::metrics::Metrics;
@@ -60,21 +60,7 @@ fn open_without_tree(config: &ServerConfig) -> Result<(), Failure> {
     let opened = Store::open_with_reader(&disk, &config.directories(), &options, |reader| {
         reader.verify(&|| {}).map(|end| ((), end))
     })?;
-
-    let store = opened.store;
-    let outcome = match &config.ensemble {
-        Some(ensemble) => {
-            let votes = config.storage.new_member_votes;
-            let loaded = oxkeeper_ledger::load_durable_state(&store, ensemble.my_id, votes, None);
-            loaded.map(drop).map_err(|error| error.to_string())
-        }
-        None => {
-            let loaded =
-                store.epochs().load_standalone(store.startup_findings(), store.log_summary());
-            loaded.map_err(|error| error.to_string())
-        }
-    };
-    outcome.map_err(Failure::unexpected)
+    load_epochs(config, &opened.store, None).map(drop)
 }
 
 /// Returns the verdict on the digests of a start that succeeds.

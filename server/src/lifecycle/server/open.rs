@@ -10,6 +10,7 @@ use oxkeeper_ledger::writer::ReplayStats;
 use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_proto::MismatchRun;
 use oxkeeper_replica::core::{Core, CoreOptions};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_node::disk::recovery::{self, Recovered};
@@ -19,7 +20,7 @@ use oxkeeper_server_node::dispatch::services::{Services, StartupState};
 use oxkeeper_server_runtime::sasl::{self, SaslRegistry};
 use oxkeeper_server_runtime::system::clock;
 use oxkeeper_server_runtime::tls::ClientContext;
-use oxkeeper_store::{Corrupt, Store};
+use oxkeeper_store::Store;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{DurableState, Peer};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -173,6 +174,26 @@ fn new_core(
     core
 }
 
+/// Reads the epoch files and checks them against the logs. Returns `None` when standalone.
+pub(super) fn load_epochs(
+    config: &ServerConfig,
+    store: &Store,
+    last_mismatch: Option<MismatchRun>,
+) -> Result<Option<DurableState>, Failure> {
+    let Some(ensemble) = &config.ensemble else {
+        store
+            .epochs()
+            .load_standalone(store.startup_findings(), store.log_summary())
+            .map_err(|corrupt| Failure::unexpected(corrupt.to_string()))?;
+        return Ok(None);
+    };
+
+    let votes = config.storage.new_member_votes;
+    oxkeeper_ledger::load_durable_state(store, ensemble.my_id, votes, last_mismatch)
+        .map(Some)
+        .map_err(|error| Failure::unexpected(error.to_string()))
+}
+
 /// Creates the Zab peer from the recovered state; `None` when standalone. Also updates `config`
 /// with a proposed reconfiguration found in the tree.
 pub(super) fn open_peer(
@@ -182,22 +203,11 @@ pub(super) fn open_peer(
     replayed: ReplayStats,
     now: Now,
 ) -> Result<Option<Peer>, Failure> {
-    let unexpected = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
-    let Some(ensemble) = &mut config.ensemble else {
-        store
-            .epochs()
-            .load_standalone(store.startup_findings(), store.log_summary())
-            .map_err(unexpected)?;
+    let durable = load_epochs(config, store, tree.last_mismatch())?;
+    let (Some(mut durable), Some(ensemble)) = (durable, &mut config.ensemble) else {
         return Ok(None);
     };
 
-    let mut durable: DurableState = oxkeeper_ledger::load_durable_state(
-        store,
-        ensemble.my_id,
-        config.storage.new_member_votes,
-        tree.last_mismatch(),
-    )
-    .map_err(|error| Failure::unexpected(error.to_string()))?;
     durable.wall_offset_ms = now.wall_ms - now.mono_ms.cast_signed();
     if !config.storage.force_sync {
         let marked = store.epochs().mark_last_committed_stale();
