@@ -3,7 +3,7 @@
 //!
 //! It listens before the database is loaded and until shutdown completes, so that probes get a
 //! response throughout. [`AdminServer::attach`] connects it to the running server.
-//! [`endpoint`] finds what a request needs, and [`authorization`] checks it.
+//! `endpoint` finds what a request needs, and `authorization` checks it.
 
 mod all_data;
 mod authorization;

@@ -1,4 +1,4 @@
-//! Exchanges [stamps](oxkeeper_store::stamps) with the backups of this server: records when a
+//! Exchanges [stamps] with the backups of this server: records when a
 //! member last served, and reads when a backup last succeeded.
 
 use crate::dispatch::services::Services;

@@ -3,7 +3,7 @@
 //! whichever thread has input takes the lock and does the work.
 //!
 //! [`Dispatcher::handle`] feeds inputs to the core and routes its outputs to the transaction log,
-//! other servers and client I/O threads. [`Dispatcher::apply`] applies committed transactions to
+//! other servers and client I/O threads. `Dispatcher::apply` applies committed transactions to
 //! the tree. Both release their lock between bounded slices of work. See `system::locks` for the
 //! lock order.
 //!

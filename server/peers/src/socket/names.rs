@@ -3,7 +3,7 @@
 //! without one. An answer that arrives later and differs is reported, too.
 //!
 //! They are also used after the answer "no such name", which a faulty name server can give for a
-//! running server. But the address may then belong to another one, so callers can ask [`is_gone`].
+//! running server. But the address may then belong to another one, so callers can ask `is_gone`.
 
 use crate::timers::{LOOKUP_POLL_MS, LOOKUP_TIMEOUT};
 use log::warn;
