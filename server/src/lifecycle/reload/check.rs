@@ -9,16 +9,16 @@ use super::launch_context::{Executable, exec_refusal};
 use super::{
     Refusal, SignalRequests, certificates, ensemble, handoff, ports, tls_import, unlisted,
 };
-use crate::clients::line_ports;
-use crate::dispatch::secure_port::SecurePortFailure;
-use crate::operator::ports::{ADMIN, SECURE_CLIENTS};
 use crate::preflight::{self, Finding};
-use crate::sasl::kerberos_watch;
-use crate::tls::ClientContext;
 use oxkeeper_config::args::Request;
+use oxkeeper_config::ports::{ADMIN, ConfiguredPort, SECURE_CLIENTS};
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
+use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
+use oxkeeper_server_runtime::sasl::kerberos_watch;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_zab::Config;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -56,8 +56,6 @@ pub(super) fn build_input(
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
         "content": content.map(handoff::to_base64),
-        // Without this, 0.8.0 would verify the files again.
-        "are_files_verified": true,
         "kerberos": kerberos_watch::export(),
         "fixed": immutable_settings(config),
         "ports": bound_ports.collect::<Vec<_>>(),
@@ -193,8 +191,7 @@ pub(crate) fn check_in_child(request: Request) {
     let verdict = match validate(request, &check_input) {
         Ok(config) => {
             let tls = tls_import::check_chains(&config, &check_input["tls"], started);
-            // Without `skips_covered_log`, 0.8.0 would overestimate the pause.
-            json!({"verdict": "good", "skips_covered_log": true, "tls": tls})
+            json!({"verdict": "good", "tls": tls})
         }
         Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
         Err(refusal) => json!({"verdict": "restart", "reason": refusal.to_string()}),
@@ -278,7 +275,7 @@ fn check_ports(
     mut bound_ports: Vec<(String, SocketAddr)>,
     needs_admin: bool,
 ) -> Result<(), String> {
-    let mut wanted = ports::configured_ports(config);
+    let mut wanted = config.configured_ports();
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
 
     // A server can start without the TLS port of its `server.N` line, but a reload must not lose a
@@ -290,7 +287,7 @@ fn check_ports(
         let address = prepared.map_err(|SecurePortFailure { port, reason }| {
             format!("cannot serve the TLS port {port} of this server's server.N line: {reason}")
         })?;
-        wanted.push(ports::ConfiguredPort { option: SECURE_CLIENTS, address });
+        wanted.push(ConfiguredPort { option: SECURE_CLIENTS, address });
     }
 
     bound_ports.extend(ensemble::bound_election_ports(check_input));

@@ -8,18 +8,7 @@ use super::readmission::{Readmission, Readmitted};
 use super::revalidation::Revalidator;
 use super::tls_import::TlsImport;
 use super::{Outcome, RunningServer, SignalRequests, control_socket, ports};
-use crate::clients::connection::Accepted;
-use crate::clients::reactor::InheritedConnection;
-use crate::clients::tasks::ReloadStep;
-use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
-use crate::observation::health::HealthObservations;
-use crate::sasl::SaslRegistry;
-use crate::system::clock;
-use crate::system::locks::unpoisoned;
-use crate::tls::ClientContext;
 use log::{Level, info, log, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::{Failure, ServerConfig};
@@ -34,6 +23,17 @@ use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, State};
 use oxkeeper_replica::wire::request::ConnId;
+use oxkeeper_server_node::clients::connection::Accepted;
+use oxkeeper_server_node::clients::reactor::InheritedConnection;
+use oxkeeper_server_node::clients::tasks::ReloadStep;
+use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
+use oxkeeper_server_node::dispatch::reactor_handle::ReactorHandle;
+use oxkeeper_server_node::dispatch::services::Services;
+use oxkeeper_server_node::observation::health::HealthObservations;
+use oxkeeper_server_runtime::sasl::SaslRegistry;
+use oxkeeper_server_runtime::system::clock;
+use oxkeeper_server_runtime::system::locks::unpoisoned;
+use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_store::LogHandoff;
 use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use oxkeeper_tree::Tree;
@@ -191,7 +191,7 @@ impl InheritedState {
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
     pub(crate) fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
-        let mut configured = ports::configured_ports(config);
+        let mut configured = config.configured_ports();
         configured.extend(ports::line_port(config));
         ports::assign_listeners(configured, std::mem::take(&mut self.ports))
     }
