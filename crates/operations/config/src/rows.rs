@@ -18,6 +18,10 @@
 //! The compiler checks that rows and keys match. `ByKey` without a key is an error, and so is a key
 //! whose type does not fit the row. A key that no code uses is reported as dead code.
 //!
+//! Every key store and trust store has the options `password`, `passwordPath` and `type`. After a
+//! row, `password_and_type("ssl.keyStore", "key store")` adds these three, with the given prefix
+//! and the store's name in the manual.
+//!
 //! In a setter, `c` is the `ServerConfig`, `m` the `MemberOptions`, and `v` the parsed value.
 
 /// Defines the `SECTION` of a file, and a constant for each key.
@@ -25,7 +29,10 @@ macro_rules! options {
     (
         title: $title:literal,
         introduction: $introduction:literal,
-        $($(#[doc = $effect:literal])+ $name:literal $(as $key:ident: $type:ty)? => $fields:tt)*
+        $(
+            $(#[doc = $effect:literal])+ $name:literal $(as $key:ident: $type:ty)? => $fields:tt
+            $(password_and_type($prefix:literal, $store:literal))?
+        )*
     ) => {
         pub(super) const SECTION: Section = Section {
             title: $title,
@@ -34,8 +41,16 @@ macro_rules! options {
                 options!(@row $name, concat!($($effect),+).trim_ascii_start(), $fields)
                     // The argument says whether the row has a key: `stringify!` gives "" without
                     // one.
-                    .assert_readable(!stringify!($($key)?).is_empty())
-            ),*],
+                    .assert_readable(!stringify!($($key)?).is_empty()),
+                $(
+                    tls_row(concat!($prefix, ".password"), Secret,
+                        concat!("The password of the ", $store, ".")),
+                    tls_row(concat!($prefix, ".passwordPath"), Path,
+                        concat!("A file that contains the password of the ", $store, ".")),
+                    tls_row(concat!($prefix, ".type"), Text,
+                        concat!("The format of the ", $store, ".")),
+                )?
+            )*],
         };
         $($(pub(crate) const $key: Key<$type> =
             Key::from_row(options!(@row $name, "", $fields));)?)*
@@ -127,6 +142,11 @@ pub(crate) static SECTIONS: &[Section] = &[
     logging::SECTION,
     java::SECTION,
 ];
+
+/// Returns the row of an option that the TLS library reads.
+const fn tls_row(name: &'static str, kind: Kind, effect: &'static str) -> OptionRow {
+    OptionRow::new(name, effect, FileOrProperty, kind, Supported(ByTls))
+}
 
 /// Returns the path in `java.security.auth.login.config`. Java also accepts a `file:` URL, and a
 /// leading `=` (as in `-Dname==path`), which tells it to read no other JAAS file.

@@ -32,23 +32,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the key store.
-    "ssl.keyStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the key store.
-    "ssl.keyStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the key store.
-    "ssl.keyStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.keyStore", "key store")
 
     /// The trust store, with the trusted certificates.
     "ssl.trustStore.location" => {
@@ -56,23 +40,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the trust store.
-    "ssl.trustStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the trust store.
-    "ssl.trustStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the trust store.
-    "ssl.trustStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.trustStore", "trust store")
 
     /// Replaces `ssl.keyStore.location` in the tools and other clients.
     "ssl.client.keyStore.location" => {
@@ -86,23 +54,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the client key store.
-    "ssl.client.keyStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the client key store.
-    "ssl.client.keyStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the client key store.
-    "ssl.client.keyStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.client.keyStore", "client key store")
 
     /// Replaces `ssl.trustStore.location` for verifying clients.
     "ssl.server.trustStore.location" => {
@@ -110,23 +62,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the server trust store.
-    "ssl.server.trustStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the server trust store.
-    "ssl.server.trustStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the server trust store.
-    "ssl.server.trustStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.server.trustStore", "server trust store")
 
     /// A CRL file for client certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.revocationList.location" => {

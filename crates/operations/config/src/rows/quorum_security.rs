@@ -35,23 +35,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the key store.
-    "ssl.quorum.keyStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the key store.
-    "ssl.quorum.keyStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the key store.
-    "ssl.quorum.keyStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.quorum.keyStore", "key store")
 
     /// The trust store, with the trusted certificates.
     "ssl.quorum.trustStore.location" => {
@@ -59,23 +43,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the trust store.
-    "ssl.quorum.trustStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the trust store.
-    "ssl.quorum.trustStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the trust store.
-    "ssl.quorum.trustStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.quorum.trustStore", "trust store")
 
     /// Replaces `ssl.quorum.keyStore.location` for outgoing connections.
     "ssl.quorum.client.keyStore.location" => {
@@ -89,23 +57,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the client key store.
-    "ssl.quorum.client.keyStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the client key store.
-    "ssl.quorum.client.keyStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the client key store.
-    "ssl.quorum.client.keyStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.quorum.client.keyStore", "client key store")
 
     /// Replaces `ssl.quorum.trustStore.location` for verifying incoming quorum connections.
     "ssl.quorum.server.trustStore.location" => {
@@ -113,23 +65,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The password of the server trust store.
-    "ssl.quorum.server.trustStore.password" => {
-        scope: FileOrProperty, kind: Secret,
-        status: Supported(ByTls),
-    }
-
-    /// A file that contains the password of the server trust store.
-    "ssl.quorum.server.trustStore.passwordPath" => {
-        scope: FileOrProperty, kind: Path,
-        status: Supported(ByTls),
-    }
-
-    /// The format of the server trust store.
-    "ssl.quorum.server.trustStore.type" => {
-        scope: FileOrProperty, kind: Text,
-        status: Supported(ByTls),
-    }
+    password_and_type("ssl.quorum.server.trustStore", "server trust store")
 
     /// A CRL file for server certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.quorum.revocationList.location" => {
