@@ -9,6 +9,7 @@ use clap::ArgMatches;
 use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_admin_api::routes::SnapshotQuery;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::formats::credentials;
 use oxkeeper_cli::servers::http::{self, Response};
 use oxkeeper_cli::terminal::progress::Progress;
 use oxkeeper_datadir::archive::{self, Archive, Saved};
@@ -129,7 +130,7 @@ impl<'a> Client<'a> {
         Ok(Self {
             tls: if has_https { security::for_https(properties)? } else { Security::default() },
             authorization: match path("auth-file") {
-                Some(file) => format!("digest {}", security::read_credentials(file)?),
+                Some(file) => format!("digest {}", credentials::read(file)?),
                 None if matches.get_flag("x509") => "x509".to_owned(),
                 // The header is mandatory, even if the ACL of `/` is open.
                 None => "ip".to_owned(),

@@ -1,9 +1,8 @@
-//! TLS settings and credentials for subcommands that connect to servers. They use the properties of
+//! TLS and SASL settings for subcommands that connect to servers. They use the properties of
 //! ZooKeeper's Java client, from `-D` arguments, JVM flag variables and a client configuration
 //! file.
 
 use oxkeeper_base::failure::Failure;
-use oxkeeper_cli::formats::credentials::{self, CredentialsError};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::{Properties, Security};
 use std::path::Path;
@@ -108,17 +107,6 @@ pub(crate) fn for_https(mut properties: Properties) -> Result<Security, Failure>
     properties.define("zookeeper.client.secure=true");
     properties.define("zookeeper.sasl.client=false");
     load(&properties)
-}
-
-/// Reads `USER:PASSWORD` for the AdminServer's digest authentication from a file.
-///
-/// # Errors
-/// The file is unreadable or has anything else. ZooKeeper rejects spaces in the header.
-pub(crate) fn read_credentials(file: &Path) -> Result<String, Failure> {
-    credentials::read(file).map_err(|error| match error {
-        CredentialsError::Io(error) => Failure::of_file(file, &error),
-        CredentialsError::Invalid(message) => Failure::usage(message),
-    })
 }
 
 fn load(properties: &Properties) -> Result<Security, Failure> {

@@ -5,9 +5,9 @@
 
 use super::Variable;
 use super::variables::is_yes;
-use crate::common::security;
 use crate::java;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::formats::credentials;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties::escape_value;
 use std::path::Path;
@@ -127,7 +127,7 @@ pub(super) fn super_digest_option(
     variable: Variable<'_>,
 ) -> Result<Option<String>, Failure> {
     let Some(file) = variable("ZOO_SUPER_CREDENTIALS_FILE") else { return Ok(None) };
-    let credentials = security::read_credentials(Path::new(&file))?;
+    let credentials = credentials::read(Path::new(&file))?;
 
     // `of_environment` asks for `CLIENT_JVMFLAGS`, but the server's flags are needed here.
     let mut properties =

@@ -1,8 +1,9 @@
 //! The file of `--auth-file`, which keeps a digest password out of the process list.
 
+use oxkeeper_base::failure::Failure;
 use oxkeeper_java_text::encoding;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::Path;
 
 /// The size limit of the file. It stops the read if the user names a wrong file, such as the
@@ -26,25 +27,16 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Why a credentials file is unusable. Messages never quote its content.
-#[derive(Debug)]
-pub enum CredentialsError {
-    /// The file cannot be read.
-    Io(io::Error),
-    /// The file's content is invalid. The string is the error message.
-    Invalid(String),
-}
-
 /// Reads `USER:PASSWORD`.
 ///
 /// # Errors
-/// The file is unreadable, or is not one `USER:PASSWORD` in printable ASCII. Spaces are refused
-/// because ZooKeeper's AdminServer rejects them.
-pub fn read(file: &Path) -> Result<String, CredentialsError> {
+/// The file is unreadable, or, as a usage error, is not one `USER:PASSWORD` in printable ASCII.
+/// Spaces are refused because ZooKeeper's AdminServer rejects them. Messages never quote the file.
+pub fn read(file: &Path) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     File::open(file)
         .and_then(|source| source.take(MAX_BYTES as u64).read_to_end(&mut bytes))
-        .map_err(CredentialsError::Io)?;
+        .map_err(|error| Failure::of_file(file, &error))?;
 
     let text = encoding::decode(&bytes);
     let text = text.trim();
@@ -54,7 +46,7 @@ pub fn read(file: &Path) -> Result<String, CredentialsError> {
         return Ok(text.to_owned());
     }
 
-    Err(CredentialsError::Invalid(format!(
+    Err(Failure::usage(format!(
         "Invalid credentials file {}: expected one line USER:PASSWORD, in ASCII without spaces",
         file.display()
     )))

@@ -2,12 +2,13 @@
 //! without a hyphen is the command, and reads ignore unknown options. Changes refuse them.
 
 use crate::commands::{self, CommonOptions};
-use crate::formats::credentials::{self, Credentials, CredentialsError};
+use crate::formats::credentials::{self, Credentials};
 use crate::formats::failure::Failure;
 use crate::formats::text;
 use crate::session::Target;
+use oxkeeper_base::failure::EXIT_INVALID_INVOCATION;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_java_text::{jvm, os_error_text};
+use oxkeeper_java_text::jvm;
 
 /// Help text for these options.
 pub(crate) const OPTIONS: &str = "Options, before the command:
@@ -179,7 +180,18 @@ impl Invocation {
     /// # Errors
     /// The file is unreadable or invalid.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Failure> {
-        self.auth_file.as_deref().map(read_credentials).transpose()
+        let Some(file) = &self.auth_file else { return Ok(None) };
+        if file.is_empty() {
+            return Err(Failure::invalid_invocation("--auth-file needs a file".to_owned()));
+        }
+
+        // For the shell, an unreadable file is a usage error too.
+        let login = credentials::read(file.as_ref()).map_err(|failure| {
+            let is_unreadable = failure.exit_code != EXIT_INVALID_INVOCATION;
+            let prefix = if is_unreadable { "Cannot read " } else { "" };
+            Failure::invalid_invocation(format!("{prefix}{failure}"))
+        })?;
+        Ok(Some(Credentials(login)))
     }
 
     /// Returns the TLS and SASL settings. As in Java, the file overrides the command line.
@@ -218,18 +230,6 @@ fn with_one_hyphen(token: String) -> (String, Option<String>) {
         }
         _ => (token, None),
     }
-}
-
-fn read_credentials(file: &str) -> Result<Credentials, Failure> {
-    if file.is_empty() {
-        return Err(Failure::invalid_invocation("--auth-file needs a file".to_owned()));
-    }
-    credentials::read(file.as_ref()).map(Credentials).map_err(|error| match error {
-        CredentialsError::Io(error) => {
-            Failure::invalid_invocation(format!("Cannot read {file}: {}", os_error_text(&error)))
-        }
-        CredentialsError::Invalid(message) => Failure::invalid_invocation(message),
-    })
 }
 
 #[cfg(test)]
