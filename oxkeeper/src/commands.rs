@@ -12,8 +12,9 @@ mod discard;
 mod restore;
 
 use crate::common::output::to_exit_code;
-use crate::common::security;
+use crate::common::security::{self, Sasl};
 use crate::{certs, history, manual, preflight, wait_voters};
+use SharedOption::{ClientProperties, LeadingJson, Server, ServerProperties};
 use clap::{ArgMatches, Command};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_config::table;
@@ -32,11 +33,26 @@ enum Run {
     Raw(fn(&[String]) -> ExitCode),
 }
 
+/// An option that several subcommands take, and that is handled before their own parsers run.
+#[derive(PartialEq, Eq)]
+enum SharedOption {
+    /// `--json` may also precede the subcommand.
+    LeadingJson,
+    /// `-server`, as `zkCli.sh` spells `--server`.
+    Server,
+    /// `-Dname=value` and `-client-configuration FILE`, which apply to all its connections.
+    ClientProperties(Sasl),
+    /// The `-D` flags are also the properties of a server, so clap gets them too.
+    ServerProperties,
+}
+
 struct Subcommand {
     name: &'static str,
     about: &'static str,
     /// Declares the subcommand's arguments to clap.
     arguments: fn(Command) -> Command,
+    /// They are handled in this order.
+    shared_options: &'static [SharedOption],
     run: Run,
 }
 
@@ -45,129 +61,168 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "server",
         about: "Run a server",
         arguments: arguments::server,
+        shared_options: &[],
         run: Run::Raw(server),
     },
     Subcommand {
         name: "cli",
         about: "Run a zkCli.sh shell, or a single client command",
         arguments: manual::cli_arguments,
+        shared_options: &[LeadingJson],
         run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
     },
     Subcommand {
         name: "status",
         about: "Show the role and health of servers",
         arguments: arguments::status,
+        shared_options: &[LeadingJson, ClientProperties(Sasl::WithFlag("--cluster")), Server],
         run: Run::Parsed(actions::status),
     },
     Subcommand {
         name: "reload",
         about: "Reload a server's binary and zoo.cfg without disconnecting clients",
         arguments: arguments::reload,
+        shared_options: &[],
         run: Run::Parsed(actions::reload),
     },
     Subcommand {
         name: "4lw",
         about: "Send a four-letter command to a server",
         arguments: arguments::four_letter_command,
+        shared_options: &[ClientProperties(Sasl::Never), Server],
         run: Run::Parsed(actions::four_letter_command),
     },
     Subcommand {
         name: "history",
         about: "Show who changed a znode, what a session did, or a past state of a subtree",
         arguments: arguments::history,
+        shared_options: &[LeadingJson],
         run: Run::Parsed(history::run),
     },
     Subcommand {
         name: "txnlog",
         about: "Dump, verify, repair or truncate transaction logs",
         arguments: arguments::txnlog,
+        shared_options: &[],
         run: Run::Parsed(actions::txnlog),
     },
     Subcommand {
         name: "snapshot",
         about: "Dump, verify, compare or summarise snapshots",
         arguments: arguments::snapshot,
+        shared_options: &[],
         run: Run::Parsed(actions::snapshots),
     },
     Subcommand {
         name: "backup",
         about: "Back up a server continuously, or download a snapshot over the network",
         arguments: arguments::backup,
+        shared_options: &[],
         run: Run::Parsed(backup::back_up),
     },
     Subcommand {
         name: "restore",
         about: "Restore a backup, optionally to a point in time",
         arguments: arguments::restore,
+        shared_options: &[],
         run: Run::Parsed(restore::run),
     },
     Subcommand {
         name: "discard",
         about: "Set a stopped member's data aside, so that it gets the leader's",
         arguments: arguments::discard,
+        shared_options: &[],
         run: Run::Parsed(discard::run),
     },
     Subcommand {
         name: "cleanup",
         about: "Purge old snapshots and transaction logs",
         arguments: arguments::cleanup,
+        shared_options: &[],
         run: Run::Parsed(actions::clean_up),
     },
     Subcommand {
         name: "initialize",
         about: "Create empty data directories for a new server",
         arguments: arguments::initialize,
+        shared_options: &[],
         run: Run::Parsed(actions::initialise),
     },
     Subcommand {
         name: "locate",
         about: "Print the directories and the client port of a configuration, for scripts",
         arguments: arguments::locate,
+        shared_options: &[],
         run: Run::Parsed(actions::locate),
     },
     Subcommand {
         name: "preflight",
         about: "Check a configuration and its directories before a start or an upgrade",
         arguments: arguments::preflight,
+        shared_options: &[ClientProperties(Sasl::Always), ServerProperties],
         run: Run::Parsed(actions::preflight),
     },
     Subcommand {
         name: "wait-voters",
         about: "Wait until an ensemble has shrunk to a number of voters",
         arguments: arguments::wait_voters,
+        shared_options: &[],
         run: Run::Parsed(wait_voters::run),
     },
     Subcommand {
         name: "certs",
         about: "Create a CA, server and client certificates, and the matching TLS settings",
         arguments: certs::arguments,
+        shared_options: &[],
         run: Run::Parsed(certs::run),
     },
     Subcommand {
         name: "digest",
         about: "Print the digest of a user and password, for superDigest and ACLs",
         arguments: arguments::digest,
+        shared_options: &[],
         run: Run::Parsed(actions::digest),
     },
     Subcommand {
         name: "bench",
         about: "Benchmark running servers with reads, writes, creates and deletes",
         arguments: arguments::bench,
+        shared_options: &[ClientProperties(Sasl::Always), Server],
         run: Run::Raw(bench),
     },
     Subcommand {
         name: "completions",
         about: "Print completions for a shell",
         arguments: arguments::completions,
+        shared_options: &[],
         run: Run::Parsed(actions::completions),
     },
     Subcommand {
         name: "man",
         about: "Generate the man pages",
         arguments: arguments::man,
+        shared_options: &[],
         run: Run::Parsed(actions::write_manual),
     },
 ];
+
+fn find_subcommand(name: &str) -> Option<&'static Subcommand> {
+    SUBCOMMANDS.iter().find(|subcommand| subcommand.name == name)
+}
+
+fn takes_option(name: &str, option: &SharedOption) -> bool {
+    find_subcommand(name).is_some_and(|subcommand| subcommand.shared_options.contains(option))
+}
+
+/// Moves a leading `--json` behind the subcommand, if that accepts it there.
+pub(crate) fn move_leading_json(arguments: &mut [String]) {
+    if let [flag, name, ..] = &*arguments
+        && flag == "--json"
+        && takes_option(name, &LeadingJson)
+    {
+        arguments.swap(0, 1);
+    }
+}
 
 /// Runs a subcommand, or prints the help. Returns `None` if the arguments begin with no subcommand.
 pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
@@ -177,40 +232,39 @@ pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
             let _ = root_command().print_long_help();
             return Some(ExitCode::SUCCESS);
         }
-        "help" if SUBCOMMANDS.iter().any(|subcommand| subcommand.name == arguments[1]) => {
+        "help" if find_subcommand(&arguments[1]).is_some() => {
             return run(&[arguments[1].clone(), "--help".to_owned()]);
         }
         _ => {}
     }
 
-    let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == first)?;
+    let subcommand = find_subcommand(first)?;
     if !matches!(first, "server" | "cli") {
         crate::common::signals::exit_on_signal_as_pid_1();
     }
     Some(match &subcommand.run {
         Run::Raw(main) => main(&arguments[1..]),
-        Run::Parsed(main) => match apply_client_properties(first, &arguments[1..]) {
-            Ok(rest) => parse_and_run(command_of(subcommand), rest, *main),
-            Err(failure) => to_exit_code(Err(failure)),
-        },
+        Run::Parsed(main) => {
+            parse_and_run(subcommand, command_of(subcommand), &arguments[1..], *main)
+        }
     })
 }
 
-/// Applies the client properties of a subcommand that connects to servers. Returns the arguments
-/// that are left for clap.
-fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<String>, Failure> {
-    match name {
-        "status" | "4lw" | "bench" => {
-            security::extract_client_properties(name, arguments).map(with_long_server_option)
-        }
-        // The `-D` flags of `preflight` are also properties of the server that it checks, so they
-        // are passed on to clap.
-        "preflight" => {
-            let rest = security::extract_client_properties(name, arguments)?;
-            Ok(preflight::definitions(arguments).chain(rest).collect())
-        }
-        _ => Ok(arguments.to_vec()),
+/// Handles the shared options of a subcommand. Returns the arguments that are left for clap.
+fn apply_shared_options(
+    subcommand: &Subcommand,
+    arguments: &[String],
+) -> Result<Vec<String>, Failure> {
+    let mut rest = arguments.to_vec();
+    for option in subcommand.shared_options {
+        rest = match option {
+            ClientProperties(sasl) => security::extract_client_properties(&rest, *sasl)?,
+            ServerProperties => preflight::definitions(arguments).chain(rest).collect(),
+            Server => with_long_server_option(rest),
+            LeadingJson => rest,
+        };
     }
+    Ok(rest)
 }
 
 /// Turns `-server`, as `zkCli.sh` spells it, into `--server`. clap would otherwise parse it as six
@@ -225,7 +279,17 @@ fn with_long_server_option(mut arguments: Vec<String>) -> Vec<String> {
 }
 
 /// Parses the arguments of a subcommand, and runs it if they are valid.
-fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> ExitCode {
+fn parse_and_run(
+    subcommand: &Subcommand,
+    command: Command,
+    arguments: &[String],
+    action: Action,
+) -> ExitCode {
+    let arguments = match apply_shared_options(subcommand, arguments) {
+        Ok(rest) => rest,
+        Err(failure) => return to_exit_code(Err(failure)),
+    };
+
     let name = format!("oxkeeper {}", command.get_name());
     match command.bin_name(&name).try_get_matches_from(std::iter::once(name).chain(arguments)) {
         Ok(matches) => to_exit_code(action(&matches)),
@@ -295,7 +359,7 @@ pub(crate) fn suggestion(arguments: &[String]) -> Option<String> {
 
     if let [flag, servers, command, rest @ ..] = arguments
         && matches!(flag.as_str(), "-server" | "--server")
-        && matches!(command.as_str(), "status" | "4lw" | "bench")
+        && takes_option(command, &Server)
         && !servers.starts_with('-')
         && !Path::new(command).exists()
     {
@@ -351,8 +415,7 @@ fn root_command() -> Command {
 
 fn server(arguments: &[String]) -> ExitCode {
     if matches!(arguments, [only] if matches!(only.as_str(), "--help" | "-h")) {
-        let subcommand =
-            SUBCOMMANDS.iter().find(|subcommand| subcommand.name == "server").expect("its own row");
+        let subcommand = find_subcommand("server").expect("its own row");
         let _ = command_of(subcommand).print_long_help();
         return ExitCode::SUCCESS;
     }
@@ -364,10 +427,8 @@ fn bench(arguments: &[String]) -> ExitCode {
         return to_exit_code(Err(crate::bench::exec_load(arguments)));
     }
 
-    match apply_client_properties("bench", arguments) {
-        Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::bench),
-        Err(failure) => to_exit_code(Err(failure)),
-    }
+    let subcommand = find_subcommand("bench").expect("its own row");
+    parse_and_run(subcommand, arguments::bench(Command::new("bench")), arguments, actions::bench)
 }
 
 #[cfg(test)]
@@ -380,6 +441,20 @@ mod tests {
     }
 
     #[test]
+    fn shared_options_are_also_declared_to_clap() {
+        for subcommand in SUBCOMMANDS {
+            let command = command_of(subcommand);
+            for (option, id) in
+                [(LeadingJson, "json"), (Server, "server-option"), (ServerProperties, "define")]
+            {
+                let is_declared = command.get_arguments().any(|argument| argument.get_id() == id);
+                let is_shared = subcommand.shared_options.contains(&option);
+                assert!(is_declared || !is_shared, "{} lacks {id}", subcommand.name);
+            }
+        }
+    }
+
+    #[test]
     fn zkcli_command_suggests_the_cli_subcommand() {
         for (line, expected) in [
             ("get /x", Some("cli get /x")),
@@ -387,6 +462,7 @@ mod tests {
             ("whoami", Some("cli whoami")),
             ("set /x it's", Some(r"cli set /x 'it'\''s'")),
             ("-server zk1:2181 ls /", Some("cli -server zk1:2181 ls /")),
+            ("-server zk1:2181 4lw ruok", Some("4lw -server zk1:2181 ruok")),
             ("statsu", Some("status")),
             ("-server zoo.cfg", None),
             ("2181 /data", None),

@@ -10,7 +10,6 @@ use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, formatter, purge, snapshot, summary};
-use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_java_text::jvm;
 use oxkeeper_monitor::version;
@@ -80,10 +79,8 @@ fn four_letter_word_main(flags: &[String], arguments: &[String]) -> Result<u8, F
         return Ok(0);
     };
 
-    let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
-    for definition in flags.iter().filter_map(|flag| flag.strip_prefix("-D")) {
-        properties.define(definition);
-    }
+    let definitions = flags.iter().filter_map(|flag| flag.strip_prefix("-D"));
+    let mut properties = security::client_properties(definitions, None)?;
     let is_secure = arguments.get(3).is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
     properties.define(&format!("zookeeper.client.secure={is_secure}"));
     security::apply_without_sasl(properties)?;

@@ -78,13 +78,7 @@ pub fn main() -> ExitCode {
         return code;
     }
 
-    // `--json` may also precede the subcommand.
-    if let [flag, subcommand, ..] = &arguments[..]
-        && flag == "--json"
-        && matches!(subcommand.as_str(), "cli" | "history" | "status")
-    {
-        arguments.swap(0, 1);
-    }
+    commands::move_leading_json(&mut arguments);
     if let Some(advice) = commands::service_advice(&arguments) {
         eprintln!("oxkeeper: {advice}");
         return ExitCode::from(EXIT_INVALID_INVOCATION);

@@ -14,6 +14,17 @@ pub(crate) const HELP: &str = "For TLS or SASL, set ZooKeeper's client propertie
                         -Dzookeeper.ssl.trustStore.location=FILE. Pass them as arguments, in \
                         CLIENT_JVMFLAGS, or with -client-configuration FILE.";
 
+/// Whether a subcommand authenticates with the SASL login in its client properties.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sasl {
+    /// Never. It may serve as a health probe, which must work without a ticket or a KDC.
+    Never,
+    /// Only with this flag, and only once it needs a session: see [`optional_login`].
+    WithFlag(&'static str),
+    /// Always, because it opens sessions.
+    Always,
+}
+
 /// The settings with SASL of `status --cluster`, or why they cannot be loaded.
 static OPTIONAL_LOGIN: OnceLock<Result<Security, String>> = OnceLock::new();
 
@@ -29,8 +40,8 @@ pub(crate) fn optional_login() -> Option<Result<Security, String>> {
 /// # Errors
 /// A file is unreadable, or a setting is invalid or unsupported.
 pub(crate) fn extract_client_properties(
-    subcommand: &str,
     arguments: &[String],
+    sasl: Sasl,
 ) -> Result<Vec<String>, Failure> {
     let mut definitions = Vec::new();
     let mut file = None;
@@ -52,14 +63,14 @@ pub(crate) fn extract_client_properties(
     let properties = client_properties(definitions, file)?;
     // Kerberos must be configured before a thread starts. An error matters only once a member
     // turns out to need a session.
-    if subcommand == "status" && rest.iter().any(|argument| argument == "--cluster") {
+    if let Sasl::WithFlag(flag) = sasl
+        && rest.iter().any(|argument| argument == flag)
+    {
         let login = Security::from_properties(&properties).map_err(|error| error.to_string());
         OPTIONAL_LOGIN.get_or_init(|| login);
     }
 
-    // `preflight` and `bench` open sessions, which may need SASL. The other subcommands serve as
-    // health probes, which must work without a ticket or a KDC.
-    if matches!(subcommand, "preflight" | "bench") {
+    if sasl == Sasl::Always {
         apply(&properties)?
     } else {
         apply_without_sasl(properties)?
