@@ -1,6 +1,5 @@
 //! Queries running members and interprets their answers, for `preflight` and `status`.
 
 pub(crate) mod electorate;
-pub(crate) mod endpoint;
 pub(crate) mod probe;
 pub(crate) mod release;

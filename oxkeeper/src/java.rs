@@ -7,7 +7,7 @@ use crate::common::{output, point_in_time, security};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_cli::servers::address::Address;
-use oxkeeper_cli::servers::query;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, formatter, purge, snapshot, summary};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
@@ -86,7 +86,7 @@ fn four_letter_word_main(flags: &[String], arguments: &[String]) -> Result<u8, F
     security::apply_without_sasl(properties)?;
 
     let port = port.parse().map_err(|_| Failure::unexpected(format!("Invalid port: {port}")))?;
-    let response = query::send_command(&Address::new(host, port), command, FOUR_LETTER_TIMEOUT)?;
+    let response = Endpoint::new(Address::new(host, port)).send(command, FOUR_LETTER_TIMEOUT)?;
 
     // Java ends each line, and then the answer, with a newline.
     let end = if response.is_empty() || response.ends_with('\n') { "" } else { "\n" };

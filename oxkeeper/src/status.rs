@@ -1,10 +1,9 @@
-//! `oxkeeper status`: the role and health of each server. [`responses`] asks the servers, [`view`]
+//! `oxkeeper status`: the role and health of each server. [`Responses`] asks the servers, [`view`]
 //! finds out what one knows of its ensemble, and [`split_brain`] compares these views. [`voters`]
 //! derives votes, lags and the fault tolerance, and [`report`] prints the result.
 
 mod cluster;
 mod report;
-mod responses;
 mod sessions;
 mod split_brain;
 mod table;
@@ -14,8 +13,8 @@ pub(crate) mod wait;
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::state::Responses;
 use report::Report;
-use responses::Responses;
 use split_brain::Conflict;
 use std::time::Duration;
 use view::ServerView;

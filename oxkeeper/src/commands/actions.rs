@@ -12,10 +12,9 @@ use clap::parser::ValueSource;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::servers::address::Address;
-use oxkeeper_cli::servers::query;
+use oxkeeper_cli::servers::endpoint::{Endpoint, is_not_whitelisted};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, initialize, snapshot};
-use oxkeeper_driver::Security;
 use oxkeeper_java_text::bounded;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
@@ -120,7 +119,7 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 
 pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
     let server = match crate::status::listed_servers(&servers(matches))[..] {
-        [server] => Address::parse(server)?,
+        [server] => Endpoint::new(Address::parse(server)?),
         _ => return Err(Failure::usage("4lw takes one server, not a list")),
     };
     let command = text(matches, "word").expect("required");
@@ -130,7 +129,7 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
 
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let response = query::send_command(&server, command, timeout(matches))?;
+    let response = server.send(command, timeout(matches))?;
     let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
         .except(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
@@ -138,7 +137,7 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
     let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{response}{end}").as_bytes())?;
 
-    if query::is_not_whitelisted(command, &response) {
+    if is_not_whitelisted(command, &response) {
         return Err(Failure::unexpected(format!(
             "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));
@@ -147,12 +146,9 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
         return Ok(0);
     }
 
-    // The response is empty, which is an error unless it is an empty list. `send_command` checks
-    // that only for plaintext connections.
-    let security = Security::of_process();
-    if security.has_tls()
-        && !query::has_nothing_to_list(&security, &server, command, timeout(matches))
-    {
+    // The response is empty, which is an error unless it is an empty list. `send` checks that only
+    // for plaintext connections.
+    if server.security.has_tls() && !server.has_nothing_to_list(command, timeout(matches)) {
         return Err(Failure::unexpected(format!(
             "The server closed the connection without a response: unknown command {command}"
         )));

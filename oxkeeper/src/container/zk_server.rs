@@ -10,7 +10,7 @@ use crate::common::security;
 use crate::java;
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::servers::address::Address;
-use oxkeeper_cli::servers::query;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_config::PartialConfig;
 use oxkeeper_driver::Properties;
 use std::path::Path;
@@ -96,9 +96,8 @@ fn status(file: &Path) -> Result<u8, Failure> {
     if is_secure {
         use_server_certificate(&partial_config)?;
     }
-    let server = Address { host, port };
-    let response =
-        query::send_command(&server, "srvr", java::FOUR_LETTER_TIMEOUT).unwrap_or_default();
+    let server = Endpoint::new(Address { host, port });
+    let response = server.send("srvr", java::FOUR_LETTER_TIMEOUT).unwrap_or_default();
     match oxkeeper_cli::servers::srvr::Srvr(&response).mode() {
         Some(mode) => {
             say!("Mode: {mode}");

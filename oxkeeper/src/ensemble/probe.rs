@@ -5,10 +5,9 @@
 //! but lists its members neither there nor in a znode.
 
 use crate::common::{security, session};
-use crate::ensemble::endpoint::Endpoint;
 use crate::ensemble::release::Build;
 use oxkeeper_admin_api::health::Health;
-use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_cli::servers::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, Member, MemberAddress};
@@ -72,7 +71,7 @@ pub(crate) fn query_member(
         query_status(endpoints).map_err(|reason| probe_failure(own, &reason))?;
 
     if !info.mode.is_empty() {
-        (info.options, info.config) = configuration_at(endpoint, TIMEOUT);
+        (info.options, info.config) = fetch_configuration(endpoint, TIMEOUT);
     }
     Ok(info)
 }
@@ -86,7 +85,7 @@ pub(crate) fn query_status(endpoints: &[Endpoint]) -> Result<(&Endpoint, ServerI
     let mut info = ServerInfo {
         address: endpoint.address.to_string(),
         version: parse_version(&srvr).to_owned(),
-        build: parse_build(&srvr),
+        build: Srvr(&srvr).version().and_then(Build::parse),
         mode: field("Mode"),
         zxid: field("Zxid"),
         config: Err("it is not serving".to_owned()),
@@ -98,9 +97,7 @@ pub(crate) fn query_status(endpoints: &[Endpoint]) -> Result<(&Endpoint, ServerI
     if !info.mode.is_empty() {
         let mntr = endpoint.try_send("mntr", TIMEOUT);
         info.metrics = pairs(&mntr.unwrap_or_default(), '\t');
-        if Srvr(&srvr).is_oxkeeper() {
-            info.health = endpoint.try_send("hlth", TIMEOUT).as_deref().and_then(Health::read);
-        }
+        info.health = endpoint.query_health(Srvr(&srvr), TIMEOUT).as_deref().and_then(Health::read);
     }
     Ok((endpoint, info))
 }
@@ -136,25 +133,13 @@ fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
 }
 
 /// Returns the version in the answer to `srvr`: Oxkeeper's in full, ZooKeeper's without the build.
-pub(crate) fn parse_version(srvr: &str) -> &str {
+fn parse_version(srvr: &str) -> &str {
     let srvr = Srvr(srvr);
     if srvr.is_oxkeeper() { srvr.version() } else { srvr.release() }.unwrap_or_default()
 }
 
-/// Returns the ZooKeeper build in the answer to `srvr`.
-pub(crate) fn parse_build(srvr: &str) -> Option<Build> {
-    Build::parse(Srvr(srvr).version()?)
-}
-
 /// Returns the lines of a server's `conf`, and its members or why they are not known.
 pub(crate) fn fetch_configuration(
-    server: &Address,
-    timeout: Duration,
-) -> (BTreeMap<String, String>, Result<Config, String>) {
-    configuration_at(&Endpoint::new(server.clone()), timeout)
-}
-
-fn configuration_at(
     endpoint: &Endpoint,
     timeout: Duration,
 ) -> (BTreeMap<String, String>, Result<Config, String>) {

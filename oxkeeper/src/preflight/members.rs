@@ -9,7 +9,6 @@ mod unlisted;
 
 use crate::common::security;
 use crate::ensemble::electorate::{self, Electorate};
-use crate::ensemble::endpoint::Endpoint;
 use crate::ensemble::probe::{self, ProbeFailure, ServerInfo};
 use crate::ensemble::release::{Build, Release};
 use crate::preflight::Report;
@@ -17,6 +16,7 @@ use comparison::{Difference, Unlisted};
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::{Kind, Severity};

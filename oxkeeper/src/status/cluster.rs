@@ -1,10 +1,10 @@
 //! `status --cluster`: finds the client addresses of all members from the servers that were named.
 
-use super::responses::Responses;
 use super::view::{self, Membership, ServerLine};
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::servers::address::Address;
 use oxkeeper_cli::servers::srvr::Srvr;
+use oxkeeper_cli::servers::state::Responses;
 use std::net::IpAddr;
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Formats the result of `status` as text or JSON, and derives its exit code.
 
-use super::responses::{Responses, State};
 use super::sessions;
 use super::split_brain::Conflict;
 use super::table;
@@ -9,6 +8,7 @@ use crate::ensemble::electorate;
 use oxkeeper_base::duration;
 use oxkeeper_cli::servers::health::{self, Health};
 use oxkeeper_cli::servers::srvr::Srvr;
+use oxkeeper_cli::servers::state::{Responses, State};
 use serde_json::{Value, json};
 
 /// Scripts rely on the first two columns.

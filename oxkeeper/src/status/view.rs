@@ -5,6 +5,7 @@
 use crate::ensemble::probe;
 use oxkeeper_admin_api::health::{self, Health};
 use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_cli::servers::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::Kind;
@@ -106,7 +107,7 @@ pub(super) fn members_in_health(health: &Health) -> Membership {
 
 /// Asks a server that does not answer `hlth`. Also returns why its members are unknown, if they are.
 pub(super) fn query_members(server: &Address, timeout: Duration) -> (Membership, Option<String>) {
-    let (conf, config) = probe::fetch_configuration(server, timeout);
+    let (conf, config) = probe::fetch_configuration(&Endpoint::new(server.clone()), timeout);
     let id = conf.get("serverId").and_then(|id| id.parse().ok());
     let members = config.iter().flat_map(|config| &config.members);
     let members = members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect();

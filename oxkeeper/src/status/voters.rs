@@ -2,11 +2,11 @@
 //! still fail. The servers may be only some members, or belong to several ensembles, and one may be
 //! listed twice. A value that is in doubt is unknown.
 
-use super::responses::Responses;
 use super::{cluster, view};
 use crate::ensemble::electorate::Electorate;
 use oxkeeper_admin_api::health::{Health, Member, Quorum};
 use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::state::Responses;
 use oxkeeper_monitor::health::Kind;
 use std::collections::BTreeSet;
 use std::fmt;

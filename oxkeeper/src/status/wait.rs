@@ -1,10 +1,10 @@
 //! `status --wait`: repeats the query until all members serve and are in sync.
 
 use super::report::Report;
-use super::responses::Responses;
 use super::{query, query_cluster};
 use oxkeeper_admin_api::health::Health;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::servers::state::Responses;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -2,7 +2,9 @@
 //! the operator tools of the binary, such as `status` and `preflight`.
 
 pub mod address;
+pub mod endpoint;
 pub mod health;
 pub mod http;
 pub mod query;
 pub mod srvr;
+pub mod state;

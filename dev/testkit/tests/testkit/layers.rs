@@ -90,7 +90,6 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "common::locate",
             "common::point_in_time",
             "ensemble::release",
-            "ensemble::endpoint",
             "ensemble::probe",
             "ensemble::electorate",
             "bench",

@@ -1,8 +1,8 @@
 //! Finds the client ports on which `preflight` can query each member. An ensemble may mix plaintext
 //! and TLS-only members, so the TLS settings belong to the port.
 
-use crate::ensemble::endpoint::Endpoint;
 use oxkeeper_cli::servers::address::Address;
+use oxkeeper_cli::servers::endpoint::Endpoint;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, HostPort, Member, Sid};

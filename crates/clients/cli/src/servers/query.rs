@@ -1,15 +1,14 @@
-//! Queries a server without opening a session, through four-letter commands or its AdminServer.
-//! `status`, `top`, `4lw` and `preflight` all use this module.
+//! Queries with a short, fixed timeout: of an AdminServer, and of a server that opens no session.
 
 use crate::formats::credentials::Credentials;
 use crate::servers::address::Address;
+use crate::servers::endpoint::{Endpoint, is_not_whitelisted};
 use crate::servers::health::Health;
 use crate::servers::http;
 use crate::servers::srvr::Srvr;
 use oxkeeper_admin_api::ErrorResponse;
 use oxkeeper_admin_api::commands::Configuration;
-use oxkeeper_base::failure::Failure;
-use oxkeeper_driver::{Connection, Security, ask_host};
+use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::os_error_text;
 use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind, Write};
@@ -18,92 +17,7 @@ use std::time::Duration;
 /// Port of an AdminServer if its configuration names no other.
 pub(crate) const ADMIN_PORT: u16 = 8080;
 /// The timeout of the queries for which the caller gives none.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The options needed for a secure client port, for error messages.
-const TLS_HINT: &str = "-Dzookeeper.client.secure=true with \
-                        -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
-                        -Dzookeeper.ssl.keyStore.location=FILE";
-
-/// Sends a four-letter command and reads until the server closes the connection. Uses this
-/// process's TLS settings.
-///
-/// # Errors
-/// The server does not answer in time. The message has the remedy.
-pub fn send_command(server: &Address, command: &str, timeout: Duration) -> Result<String, Failure> {
-    send_command_with(&Security::of_process(), server, command, timeout)
-}
-
-/// Like [`send_command`], with other TLS settings.
-///
-/// # Errors
-/// As [`send_command`].
-pub fn send_command_with(
-    security: &Security,
-    server: &Address,
-    command: &str,
-    timeout: Duration,
-) -> Result<String, Failure> {
-    let reason = match ask_host(security, &server.host, server.port, command, timeout) {
-        // Java's TLS ports close plain connections without an answer.
-        Ok(response)
-            if response.is_empty()
-                && !security.has_tls()
-                && !has_nothing_to_list(security, server, command, timeout) =>
-        {
-            format!(
-                "{server}: connection closed without a response. Either the server does not know \
-                 the command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
-                if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
-            )
-        }
-        Ok(response) => return Ok(response),
-        Err(error) => match error.kind() {
-            ErrorKind::NotFound => format!("{}: unknown host", server.host),
-            ErrorKind::ConnectionRefused => format!(
-                "{server}: connection refused. Check that the server is running, and that this is \
-                 its {}",
-                if security.has_tls() { "TLS port" } else { "clientPort" }
-            ),
-            ErrorKind::TimedOut => format!("{server}: timed out after {} ms", timeout.as_millis()),
-            _ => format!("{server}: {error}"),
-        },
-    };
-    Err(Failure::unexpected(reason))
-}
-
-/// Returns whether an empty response to `command` is a valid, empty list. Only `hash` and `busy`
-/// can have one. A TLS port, a dropped connection and an unknown command also give an empty
-/// response, so this function sends `srvr` to confirm that the server responds and that its version
-/// knows the command.
-pub fn has_nothing_to_list(
-    security: &Security,
-    server: &Address,
-    command: &str,
-    timeout: Duration,
-) -> bool {
-    if !matches!(command, "hash" | "busy") {
-        return false;
-    }
-
-    let response = ask_host(security, &server.host, server.port, "srvr", timeout);
-    let response = response.unwrap_or_default();
-    let srvr = Srvr(&response);
-
-    // ZooKeeper has `hash` since 3.6, and lacks `busy`.
-    let has_digests = |release: &str| !release.starts_with("3.4.") && !release.starts_with("3.5.");
-    srvr.is_oxkeeper() || (command == "hash" && srvr.release().is_some_and(has_digests))
-}
-
-/// Returns whether a response says that the command is not in `4lw.commands.whitelist`.
-pub fn is_not_whitelisted(command: &str, response: &str) -> bool {
-    response.starts_with(&format!("{command} is not executed because"))
-}
-
-/// Like [`send_command`], for callers that interpret the error or an empty response themselves.
-pub(crate) fn four_letter(server: &Address, command: &str) -> io::Result<String> {
-    ask_host(&Security::of_process(), &server.host, server.port, command, TIMEOUT)
-}
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends a request, and reads the response until the server closes the connection.
 fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<String> {
@@ -228,42 +142,34 @@ fn explain_https_failure(error: io::Error) -> io::Error {
     io::Error::new(ErrorKind::PermissionDenied, reason)
 }
 
-/// Sends `hlth`. ZooKeeper does not know the command and closes the connection.
-pub(crate) fn health(server: &Address) -> Option<Health> {
-    Health::read(&four_letter(server, "hlth").ok()?)
-}
-
 /// Returns a message that explains why a server accepts connections but opens no session. The
 /// client protocol carries no reason, so this function asks with four-letter commands.
 pub(crate) fn diagnose_session_failure(server: &str) -> String {
     let unexplained = |reason: String| {
         format!("{server} accepts connections, but no session could be established ({reason})")
     };
-    let address = match Address::parse_connect_string_entry(server) {
-        Ok(address) => address,
+    let endpoint = match Address::parse_connect_string_entry(server) {
+        Ok(address) => Endpoint::new(address),
         Err(failure) => return unexplained(failure.message),
     };
 
-    let response = match four_letter(&address, "srvr") {
+    let response = match endpoint.ask("srvr", TIMEOUT) {
         Ok(response) => response,
         // A web server takes `srvr` for the start of an HTTP request and waits for the rest, so the
         // query times out. The empty response leads to "does not speak ZooKeeper".
-        Err(_) if is_web_server(&address) => String::new(),
+        Err(_) if is_web_server(&endpoint.address) => String::new(),
         Err(error) => return unexplained(os_error_text(&error)),
     };
 
     let is_serving = Srvr(&response).mode().is_some();
-    if !is_serving
-        && !Srvr(&response).is_not_serving()
-        && !response.contains("is not executed because")
-    {
+    if !is_serving && !Srvr(&response).is_not_serving() && !is_not_whitelisted("srvr", &response) {
         return format!(
             "{server} does not speak ZooKeeper: is this the client port? (secureClientPort needs \
              -Dzookeeper.client.secure=true)"
         );
     }
 
-    match health(&address) {
+    match endpoint.try_send("hlth", TIMEOUT).as_deref().and_then(Health::read) {
         Some(health) if !health.is_healthy => {
             let remedy = health
                 .findings
@@ -355,7 +261,8 @@ mod tests {
                 Some(version) if request == "srvr" => format!("Zookeeper version: {version}, x\n"),
                 _ => String::new(),
             });
-            let response = send_command(&Address::parse(&server).unwrap(), command, TIMEOUT * 30);
+            let endpoint = Endpoint::new(Address::parse(&server).unwrap());
+            let response = endpoint.send(command, TIMEOUT * 30);
             assert_eq!(response.is_ok(), is_accepted, "{version:?} {command}");
         }
     }

@@ -3,8 +3,9 @@
 
 use super::sample::{Rates, Sample, rates};
 use crate::servers::address::Address;
+use crate::servers::endpoint::{Endpoint, is_not_whitelisted};
 use crate::servers::health::Health;
-use crate::servers::query::{self, AdminPort, AdminServer, four_letter};
+use crate::servers::query::{AdminPort, AdminServer, TIMEOUT};
 use crate::servers::srvr::Srvr;
 use oxkeeper_java_text::os_error_text;
 use std::cell::OnceCell;
@@ -76,10 +77,10 @@ pub(super) fn poll_all(servers: &mut [Server]) {
 }
 
 fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io::Result<Sample> {
-    let server = &Address::parse(name).map_err(io::Error::other)?;
+    let server = &Endpoint::new(Address::parse(name).map_err(io::Error::other)?);
 
     let begin = Instant::now();
-    let srvr = four_letter(server, "srvr")?;
+    let srvr = server.ask("srvr", TIMEOUT)?;
     let mut sample =
         Sample { at: Some(begin), response_time: begin.elapsed(), ..Sample::default() };
     sample.read_srvr(&srvr);
@@ -92,9 +93,8 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
         return Ok(sample);
     }
 
-    if sample.is_oxkeeper()
-        && let Some(health) = query::health(server)
-    {
+    let hlth = server.query_health(Srvr(&srvr), TIMEOUT);
+    if let Some(health) = hlth.as_deref().and_then(Health::read) {
         sample.findings = health.findings;
     }
     poll_details(server, admin, &mut sample, unanswered)?;
@@ -102,14 +102,14 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
 }
 
 /// Adds the reason why a server is not serving.
-fn explain_not_serving(server: &Address, sample: &mut Sample, unanswered: &mut Vec<&'static str>) {
+fn explain_not_serving(server: &Endpoint, sample: &mut Sample, unanswered: &mut Vec<&'static str>) {
     sample.not_serving_reason = Some("not serving: it is up, but has no leader".to_owned());
     if unanswered.contains(&"hlth") {
         return;
     }
 
     // A server that is not serving does not report its version, so it may not know the command.
-    match four_letter(server, "hlth").map(|text| Health::read(&text)) {
+    match server.ask("hlth", TIMEOUT).map(|text| Health::read(&text)) {
         Ok(Some(health)) => {
             sample.not_serving_reason = Some(health.summary);
             sample.findings = health.findings;
@@ -121,7 +121,7 @@ fn explain_not_serving(server: &Address, sample: &mut Sample, unanswered: &mut V
 
 /// Adds what `srvr` does not report, from further commands or else from the AdminServer.
 fn poll_details(
-    server: &Address,
+    server: &Endpoint,
     admin: &AdminPort,
     sample: &mut Sample,
     unanswered: &mut Vec<&'static str>,
@@ -157,8 +157,8 @@ fn poll_details(
         }
 
         if !unanswered.contains(&command) {
-            match four_letter(server, command) {
-                Ok(text) if query::is_not_whitelisted(command, &text) => {}
+            match server.ask(command, TIMEOUT) {
+                Ok(text) if is_not_whitelisted(command, &text) => {}
                 text => {
                     read(sample, &text?);
                     continue;
@@ -168,7 +168,9 @@ fn poll_details(
         }
 
         let find = || {
-            AdminServer::find(server, admin).inspect_err(|it| sample.record_admin_error(it)).ok()
+            AdminServer::find(&server.address, admin)
+                .inspect_err(|it| sample.record_admin_error(it))
+                .ok()
         };
         let admin = admin_server.get_or_init(find).as_ref();
         if known.is_some() || admin.is_none_or(|admin| !sample.read_admin(admin, command)) {
