@@ -37,15 +37,7 @@ pub(crate) fn listed_servers(arguments: &[String]) -> Vec<&str> {
         .collect()
 }
 
-/// Does the same as [`run`] for the given servers and all members that they list.
-pub(crate) fn run_cluster(
-    arguments: &[String],
-    timeout: Duration,
-    is_json: bool,
-) -> Result<u8, Failure> {
-    Ok(query_cluster(arguments, timeout)?.print(is_json))
-}
-
+/// Queries the given servers and all members that they list.
 fn query_cluster(arguments: &[String], timeout: Duration) -> Result<Report, Failure> {
     let cluster::Cluster { servers, problems } =
         cluster::discover(&listed_servers(arguments), timeout)?;
@@ -54,8 +46,15 @@ fn query_cluster(arguments: &[String], timeout: Duration) -> Result<Report, Fail
 
 /// Prints each server's role and state, and what is wrong. The exit code is 1 if one does not serve
 /// reads and writes, or if they form a split brain.
-pub(crate) fn run(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
-    Ok(query(arguments, timeout)?.print(is_json))
+pub(crate) fn run(
+    arguments: &[String],
+    timeout: Duration,
+    is_cluster: bool,
+    is_json: bool,
+) -> Result<u8, Failure> {
+    let report =
+        if is_cluster { query_cluster(arguments, timeout) } else { query(arguments, timeout) };
+    Ok(report?.print(is_json))
 }
 
 fn query(arguments: &[String], timeout: Duration) -> Result<Report, Failure> {
@@ -150,7 +149,7 @@ mod tests {
             std::thread::spawn(move || member(old, 1, ports, rounds));
             std::thread::spawn(move || member(new, 2, ports, usize::MAX));
             let servers = ports.map(|port| format!("127.0.0.1:{port}"));
-            assert_eq!(run(&servers, Duration::from_secs(60), false).ok(), Some(code));
+            assert_eq!(run(&servers, Duration::from_secs(60), false, false).ok(), Some(code));
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::common::calendar::LocalZone;
 use crate::common::locate::directories_of;
 use crate::common::{locate, output, point_in_time};
 use crate::preflight::{Flags, Scope};
-use crate::{bench, java, manual, preflight};
+use crate::{bench, java, manual, preflight, status};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use oxkeeper_base::escape::{Escaped, Notation};
@@ -77,22 +77,15 @@ pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
-    if let Some(limit_ms) = matches.get_one::<u64>("wait") {
-        let limit = Duration::from_millis(*limit_ms);
-        let is_cluster = matches.get_flag("cluster");
-        let is_json = matches.get_flag("json");
-        return crate::status::wait::run(
-            &servers(matches),
-            timeout(matches),
-            is_cluster,
-            is_json,
-            limit,
-        );
-    }
+    let servers = servers(matches);
+    let timeout = timeout(matches);
+    let is_cluster = matches.get_flag("cluster");
+    let is_json = matches.get_flag("json");
 
-    let run =
-        if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
-    run(&servers(matches), timeout(matches), matches.get_flag("json"))
+    match matches.get_one("wait").copied().map(Duration::from_millis) {
+        Some(limit) => status::wait::run(&servers, timeout, is_cluster, is_json, limit),
+        None => status::run(&servers, timeout, is_cluster, is_json),
+    }
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -118,7 +111,7 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
-    let server = match crate::status::listed_servers(&servers(matches))[..] {
+    let server = match status::listed_servers(&servers(matches))[..] {
         [server] => Endpoint::new(Address::parse(server)?),
         _ => return Err(Failure::usage("4lw takes one server, not a list")),
     };

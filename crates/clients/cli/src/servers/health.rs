@@ -11,8 +11,6 @@ use std::time::Duration;
 pub struct Health {
     /// Whether the server's overall verdict is `well`.
     pub is_healthy: bool,
-    /// Whether clients can read and write.
-    pub is_read_write: bool,
     /// The state in one line.
     pub summary: String,
     /// The failed health checks, the most severe first.
@@ -59,7 +57,6 @@ impl Health {
         Some(Self {
             ports: response.ports.iter().map(port).collect::<Vec<_>>().join("; "),
             is_healthy: response.verdict == "well",
-            is_read_write: response.serving == "all",
             summary: printable(&response.summary),
             findings: response.findings.iter().map(finding).collect(),
         })
@@ -117,10 +114,7 @@ mod tests {
                 {"severity":"critical","what":"the disk\u001b is full","remedy":"make room","since_ms":10000}]}"#,
         )
         .expect("an answer");
-        assert_eq!(
-            (health.is_healthy, health.is_read_write, health.summary.as_str()),
-            (false, false, "reads only")
-        );
+        assert_eq!((health.is_healthy, health.summary.as_str()), (false, "reads only"));
         assert_eq!(
             (health.findings[0].what.as_str(), health.findings[0].age),
             ("the disk is full", Duration::from_secs(240))
