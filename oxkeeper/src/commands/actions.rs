@@ -6,16 +6,15 @@ use crate::common::calendar::LocalZone;
 use crate::common::locate::directories_of;
 use crate::common::{locate, output, point_in_time};
 use crate::preflight::{Flags, Scope};
-use crate::{bench, java, manual, preflight};
+use crate::{bench, java, manual, preflight, status};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::servers::address::Address;
-use oxkeeper_cli::servers::query;
+use oxkeeper_cli::servers::endpoint::{Endpoint, is_not_whitelisted};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, initialize, snapshot};
-use oxkeeper_driver::Security;
 use oxkeeper_java_text::bounded;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
@@ -78,22 +77,15 @@ pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
-    if let Some(limit_ms) = matches.get_one::<u64>("wait") {
-        let limit = Duration::from_millis(*limit_ms);
-        let is_cluster = matches.get_flag("cluster");
-        let is_json = matches.get_flag("json");
-        return crate::status::wait::run(
-            &servers(matches),
-            timeout(matches),
-            is_cluster,
-            is_json,
-            limit,
-        );
-    }
+    let servers = servers(matches);
+    let timeout = timeout(matches);
+    let is_cluster = matches.get_flag("cluster");
+    let is_json = matches.get_flag("json");
 
-    let run =
-        if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
-    run(&servers(matches), timeout(matches), matches.get_flag("json"))
+    match matches.get_one("wait").copied().map(Duration::from_millis) {
+        Some(limit) => status::wait::run(&servers, timeout, is_cluster, is_json, limit),
+        None => status::run(&servers, timeout, is_cluster, is_json),
+    }
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -119,8 +111,8 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
-    let server = match crate::status::listed_servers(&servers(matches))[..] {
-        [server] => Address::parse(server)?,
+    let server = match status::listed_servers(&servers(matches))[..] {
+        [server] => Endpoint::new(Address::parse(server)?),
         _ => return Err(Failure::usage("4lw takes one server, not a list")),
     };
     let command = text(matches, "word").expect("required");
@@ -130,7 +122,7 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
 
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let response = query::send_command(&server, command, timeout(matches))?;
+    let response = server.send(command, timeout(matches))?;
     let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
         .except(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
@@ -138,7 +130,7 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
     let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{response}{end}").as_bytes())?;
 
-    if query::is_not_whitelisted(command, &response) {
+    if is_not_whitelisted(command, &response) {
         return Err(Failure::unexpected(format!(
             "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));
@@ -147,12 +139,9 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
         return Ok(0);
     }
 
-    // The response is empty, which is an error unless it is an empty list. `send_command` checks
-    // that only for plaintext connections.
-    let security = Security::of_process();
-    if security.has_tls()
-        && !query::has_nothing_to_list(&security, &server, command, timeout(matches))
-    {
+    // The response is empty, which is an error unless it is an empty list. `send` checks that only
+    // for plaintext connections.
+    if server.security.has_tls() && !server.has_nothing_to_list(command, timeout(matches)) {
         return Err(Failure::unexpected(format!(
             "The server closed the connection without a response: unknown command {command}"
         )));
