@@ -1,5 +1,5 @@
 //! ZooKeeper's formats: the jute encoding and its records, the table of operations, error codes,
-//! paths, zxids and transactions.
+//! paths, zxids, transactions and the body of a snapshot.
 
 #![forbid(unsafe_code)]
 
@@ -22,6 +22,7 @@ mod restore;
 pub mod records;
 pub mod session;
 pub mod session_key;
+pub mod snapshot_body;
 mod stat;
 pub mod txn;
 pub mod version;

@@ -6,17 +6,15 @@ use self::totals::Totals;
 use crate::Failure;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::records::StatPersisted;
+use oxkeeper_proto::snapshot_body::{ACL_ID_BYTES, BodyReader, LengthField, SESSION_BYTES};
 use oxkeeper_proto::{SessionId, Zxid, java_string};
 use oxkeeper_store::names;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotReader};
 use oxkeeper_store::{DiskRef, RealDisk};
 use oxkeeper_tree::snapshot::{Builder, Decoder, LoadError};
 use oxkeeper_tree::{CHARSET_EXPLANATION, Tree, TreeOptions};
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, BufRead};
 use std::path::Path;
-
-/// The size of a session in a snapshot: its id and its timeout.
-const SESSION_BYTES: i64 = 12;
 
 /// A loaded snapshot.
 pub struct Snapshot {
@@ -61,8 +59,7 @@ pub(crate) fn load_from_disk(
     let mut tree =
         load_tree(&mut reader, options).map_err(|error| corrupt(path, &error.to_string()))?;
     let end = reader.finish().map_err(|error| os_error_text(&error));
-    let sessions =
-        read_sessions(SnapshotReader::open(disk, path).map_err(refused)?).map_err(refused)?;
+    let sessions = read_sessions(disk, path).map_err(refused)?;
 
     let name_zxid = zxid_in_name(path);
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
@@ -93,11 +90,10 @@ fn corrupt(path: &Path, reason: &str) -> Failure {
 
 /// Reads the sessions in the order of the file, which the tree does not keep. Java prints them in
 /// an order that depends on it.
-fn read_sessions(mut reader: SnapshotReader) -> io::Result<Vec<(SessionId, i32)>> {
-    let mut sessions: Vec<(SessionId, i32)> = Vec::new();
-    for _ in 0..int(&mut reader)? {
-        sessions.push((SessionId(long(&mut reader)?), int(&mut reader)?));
-    }
+fn read_sessions(disk: &DiskRef, file: &Path) -> io::Result<Vec<(SessionId, i32)>> {
+    let mut sessions = Vec::new();
+    Body::open(disk, file)?
+        .sessions(|id, timeout_ms| sessions.push((SessionId(id), timeout_ms)))?;
     Ok(sessions)
 }
 
@@ -129,91 +125,49 @@ pub(crate) fn visit_nodes(
     file: &Path,
     mut visit: impl FnMut(&str, &[u8], StatPersisted),
 ) -> io::Result<SnapshotReader> {
-    let mut reader = SnapshotReader::open(disk, file)?;
-    let sessions = int(&mut reader)?;
-    skip(&mut reader, i64::from(sessions) * SESSION_BYTES)?;
-
-    // Skip the ACL cache: each id with its list of permissions, schemes and ids.
-    for _ in 0..int(&mut reader)? {
-        long(&mut reader)?;
-        for _ in 0..int(&mut reader)? {
-            int(&mut reader)?;
-            // Scheme and id.
-            for _ in 0..2 {
-                let length = int(&mut reader)?;
-                skip(&mut reader, i64::from(length))?;
-            }
-        }
-    }
+    let mut body = Body::open(disk, file)?;
+    let sessions = body.session_count()?;
+    body.bytes(sessions.saturating_mul(SESSION_BYTES), None)?;
+    body.acls(|_| false, |_, _| Ok(()))?;
 
     let mut path = Vec::new();
     let mut data = Vec::new();
-    loop {
-        buffer(&mut reader, &mut path)?;
-        if path == b"/" {
-            return Ok(reader);
-        }
-        buffer(&mut reader, &mut data)?;
+    while body.next_path(&mut path)? {
+        body.buffer(LengthField::Data, Some(&mut data))?;
+        body.bytes(ACL_ID_BYTES, None)?;
+        visit(&java_string::decode(&path), &data, body.stat()?);
+    }
+    Ok(body.0)
+}
 
-        // The id of the ACL.
-        skip(&mut reader, 8)?;
-        let stat = StatPersisted {
-            czxid: long(&mut reader)?,
-            mzxid: long(&mut reader)?,
-            ctime: long(&mut reader)?,
-            mtime: long(&mut reader)?,
-            version: int(&mut reader)?,
-            cversion: int(&mut reader)?,
-            aversion: int(&mut reader)?,
-            ephemeral_owner: long(&mut reader)?,
-            pzxid: long(&mut reader)?,
-        };
-        visit(&java_string::decode(&path), &data, stat);
+/// Reads the body of a snapshot without building its tree.
+struct Body(SnapshotReader);
+
+impl Body {
+    fn open(disk: &DiskRef, file: &Path) -> io::Result<Self> {
+        SnapshotReader::open(disk, file).map(Self)
+    }
+
+    fn session_count(&mut self) -> io::Result<usize> {
+        Ok(self.length(LengthField::Sessions)?.unwrap_or(0))
     }
 }
 
-/// Reads a length and that many bytes. Null counts as empty.
-fn buffer(reader: &mut SnapshotReader, bytes: &mut Vec<u8>) -> io::Result<()> {
-    let length = int(reader)?;
-    bytes.clear();
-    consume(reader, i64::from(length), |piece| bytes.extend_from_slice(piece))
-}
+impl BodyReader for Body {
+    type Error = io::Error;
 
-fn int(reader: &mut SnapshotReader) -> io::Result<i32> {
-    let mut bytes = [0; 4];
-    reader.read_exact(&mut bytes)?;
-    Ok(i32::from_be_bytes(bytes))
-}
-
-fn long(reader: &mut SnapshotReader) -> io::Result<i64> {
-    let mut bytes = [0; 8];
-    reader.read_exact(&mut bytes)?;
-    Ok(i64::from_be_bytes(bytes))
-}
-
-fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
-    consume(reader, count, |_| {})
-}
-
-/// Passes the next `count` bytes to `visit` in pieces. A negative count stands for null, which has
-/// no bytes.
-fn consume(
-    reader: &mut SnapshotReader,
-    count: i64,
-    mut visit: impl FnMut(&[u8]),
-) -> io::Result<()> {
-    let mut left = usize::try_from(count).unwrap_or(0);
-    while left > 0 {
-        let piece = reader.fill_buf()?;
-        let ready = piece.len().min(left);
-        if ready == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated"));
-        }
-        visit(&piece[..ready]);
-        reader.consume(ready);
-        left -= ready;
+    fn source(&mut self) -> &mut impl BufRead {
+        &mut self.0
     }
-    Ok(())
+
+    /// Takes any negative length for null. The checksums reveal a corrupt one.
+    fn check_length(_: LengthField, value: i32) -> io::Result<Option<usize>> {
+        Ok(usize::try_from(value).ok())
+    }
+
+    fn truncation_error() -> io::Error {
+        io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated")
+    }
 }
 
 /// Checks that an argument names a readable file.

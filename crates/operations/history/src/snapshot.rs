@@ -6,20 +6,18 @@ use crate::files::History;
 use crate::query::Scope;
 use crate::subtree::{Node, Retention, Subtree};
 use oxkeeper_proto::owner::{CONTAINER_OWNER, TTL_MASK};
-use oxkeeper_proto::records::StatPersisted;
-use oxkeeper_proto::{AclEntry, Reader, Record as _, SessionId, Zxid, acl, java_string, path};
+use oxkeeper_proto::snapshot_body::{BodyReader, LengthField};
+use oxkeeper_proto::{AclEntry, SessionId, Zxid, acl, java_string, path};
 use oxkeeper_store::snapshot::SnapshotReader;
 use oxkeeper_store::walk::DataFile;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, BufRead};
 
 /// The longest znode path, ACL scheme or ACL id that is accepted. A greater length counts as
 /// corruption, so that a corrupt length field cannot cause a huge allocation.
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
-/// The serialised length of a [`StatPersisted`].
-const STAT_BYTES: usize = 60;
 
 /// Which transactions a snapshot contains.
 #[derive(Clone, Copy, Debug)]
@@ -91,7 +89,7 @@ impl History<'_> {
     pub fn last_snapshot_with(&self, session: SessionId) -> Result<Option<Zxid>, Error> {
         for file in self.files.snapshots.iter().rev() {
             let mut has_session = false;
-            let read = |mut body: Body<'_>| body.sessions(|id| has_session |= id == session.0);
+            let read = |mut body: Body<'_>| body.sessions(|id, _| has_session |= id == session.0);
             match self.body(file).and_then(read) {
                 Err(Failure::Budget(error)) => return Err(error),
                 Ok(()) if has_session => return Ok(Some(file.zxid)),
@@ -112,7 +110,7 @@ impl History<'_> {
         // Collect the session ids that look like a TTL, so that their ephemeral znodes are not
         // mistaken for TTL znodes.
         let mut ttl_like_sessions = BTreeSet::new();
-        body.sessions(|id| ttl_like_sessions.extend(is_like_ttl(id).then_some(id)))?;
+        body.sessions(|id, _| ttl_like_sessions.extend(is_like_ttl(id).then_some(id)))?;
         // Skip the ACL table, which may be as large as the tree. `read_acls` reads it later, when
         // the ids of the wanted ACLs are known.
         body.acls(|_| false, |_, _| Ok(()))?;
@@ -131,20 +129,19 @@ impl History<'_> {
 
         let mut name = Vec::new();
         let mut data = Vec::new();
-        // The root has the empty path, and "/" ends the znodes.
-        while body.text(&mut name)? != b"/" {
+        while body.next_path(&mut name)? {
+            // The root has the empty path.
             let path: &[u8] = if name.is_empty() { b"/" } else { &name };
             let is_wanted = subtree.scope.contains(path);
             let has_value = is_wanted && subtree.keep == Retention::All;
-            let length = body.length()?;
+            let length = body.length(LengthField::Data)?;
             if has_value {
                 subtree.check_budget(length.unwrap_or(0))?;
             }
             body.bytes(length.unwrap_or(0), has_value.then_some(&mut data))?;
 
             let acl = i64::from_be_bytes(body.array()?);
-            let stat = StatPersisted::read(&mut Reader::new(&body.array::<STAT_BYTES>()?))
-                .expect("a Stat has this length");
+            let stat = body.stat()?;
 
             // Ignore the zxids of `/zookeeper/config`. Members write that znode without a
             // transaction, and use the configuration's version as its zxid.
@@ -200,13 +197,13 @@ impl History<'_> {
         subtree: &mut Subtree<'_>,
     ) -> Result<(), Failure> {
         let mut body = self.body(file)?;
-        body.sessions(|_| {})?;
+        body.sessions(|_, _| {})?;
         let assign = |id, entries: Vec<AclEntry>| {
             let list: oxkeeper_proto::AclList = entries.into();
             for path in &paths_by_acl[&id] {
                 subtree.change(path, |value| value.acl = Some(list.clone()));
             }
-            subtree.check_budget(0)
+            subtree.check_budget(0).map_err(Failure::Budget)
         };
         body.acls(|id| paths_by_acl.contains_key(&id), assign)
     }
@@ -225,99 +222,24 @@ struct Body<'a> {
     reader: SnapshotReader,
 }
 
-impl Body<'_> {
-    /// Reads the session table, and passes each session id to `visit`.
-    fn sessions(&mut self, mut visit: impl FnMut(i64)) -> Result<(), Failure> {
-        for _ in 0..self.length()?.unwrap_or(0) {
-            visit(i64::from_be_bytes(self.array()?));
-            // Skips the session timeout.
-            self.array::<4>()?;
-        }
-        Ok(())
+impl BodyReader for Body<'_> {
+    type Error = Failure;
+
+    fn source(&mut self) -> &mut impl BufRead {
+        &mut self.reader
     }
 
-    /// Reads the ACL table, and passes each ACL whose id `is_wanted` accepts to `visit`.
-    fn acls(
-        &mut self,
-        is_wanted: impl Fn(i64) -> bool,
-        mut visit: impl FnMut(i64, Vec<AclEntry>) -> Result<(), Error>,
-    ) -> Result<(), Failure> {
-        let mut scheme = Vec::new();
-        let mut name = Vec::new();
-
-        for _ in 0..self.length()?.unwrap_or(0) {
-            let id = i64::from_be_bytes(self.array()?);
-            let mut entries = is_wanted(id).then(Vec::new);
-            for _ in 0..self.length()?.unwrap_or(0) {
-                let perms = i32::from_be_bytes(self.array()?);
-                let scheme = self.text(&mut scheme)?;
-                let name = self.text(&mut name)?;
-                if let Some(entries) = &mut entries {
-                    let scheme = java_string::decode(scheme).into();
-                    let id = java_string::decode(name).into();
-                    entries.push(AclEntry { perms, scheme, id });
-                }
-            }
-
-            if let Some(entries) = entries {
-                visit(id, entries)?;
-            }
+    fn check_length(field: LengthField, value: i32) -> Result<Option<usize>, Failure> {
+        let is_text = matches!(field, LengthField::Path | LengthField::AclText);
+        match usize::try_from(value) {
+            Ok(length) if !is_text || length <= MAX_TEXT_BYTES => Ok(Some(length)),
+            Err(_) if value == -1 => Ok(None),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "corrupt length field").into()),
         }
-        Ok(())
     }
 
     #[inline]
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Failure> {
-        self.history.charge_bytes(N)?;
-        if let Some(&array) = self.reader.fill_buf()?.first_chunk() {
-            self.reader.consume(N);
-            return Ok(array);
-        }
-        let mut array = [0; N];
-        self.reader.read_exact(&mut array)?;
-        Ok(array)
+    fn charge(&self, bytes: usize) -> Result<(), Failure> {
+        self.history.charge_bytes(bytes).map_err(Failure::Budget)
     }
-
-    /// Reads a length or a count; `None` for null.
-    fn length(&mut self) -> Result<Option<usize>, Failure> {
-        match i32::from_be_bytes(self.array()?) {
-            -1 => Ok(None),
-            length => usize::try_from(length).map(Some).map_err(|_| corrupt_length()),
-        }
-    }
-
-    /// Reads a jute string into `buffer`, without decoding it. Null is read as empty.
-    fn text<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Failure> {
-        match self.length()?.unwrap_or(0) {
-            length @ ..=MAX_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,
-            _ => return Err(corrupt_length()),
-        }
-        Ok(buffer)
-    }
-
-    /// Reads bytes into a buffer, or skips them.
-    fn bytes(&mut self, mut left: usize, mut buffer: Option<&mut Vec<u8>>) -> Result<(), Failure> {
-        if let Some(buffer) = &mut buffer {
-            buffer.clear();
-        }
-
-        while left > 0 {
-            let ready = self.reader.fill_buf()?;
-            let count = ready.len().min(left);
-            if count == 0 {
-                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-            }
-            if let Some(buffer) = &mut buffer {
-                buffer.extend_from_slice(&ready[..count]);
-            }
-            self.reader.consume(count);
-            self.history.charge_bytes(count)?;
-            left -= count;
-        }
-        Ok(())
-    }
-}
-
-fn corrupt_length() -> Failure {
-    io::Error::new(io::ErrorKind::InvalidData, "corrupt length field").into()
 }

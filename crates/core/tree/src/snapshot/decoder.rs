@@ -11,7 +11,8 @@ use crate::znode::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::znode::digest::{self, NodeDigest};
 use crate::znode::owners::{NO_OWNER, OwnerKind};
 use oxkeeper_proto::records::StatPersisted;
-use oxkeeper_proto::{Reader, Record as _, java_string, path};
+use oxkeeper_proto::snapshot_body::{BodyReader as _, LengthField};
+use oxkeeper_proto::{AclEntry, Reader, Record as _, java_string, path};
 use std::io;
 
 /// A piece is full when it has this many bytes of node records.
@@ -84,10 +85,15 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         }
 
         piece.clear();
-        let mut source = Source { reader, scratch: Vec::new() };
+        let mut source = Source { reader };
         if !self.has_begun {
             self.has_begun = true;
-            source.sessions_and_acls(piece)?;
+            source.sessions(|id, timeout_ms| piece.sessions.push((id, timeout_ms)))?;
+            let add_acl = |id, entries: Vec<AclEntry>| {
+                piece.acls.push((id, entries.into()));
+                Ok(())
+            };
+            source.acls(|_| true, add_acl)?;
         }
         if let Err(failure) = self.decode_nodes(&mut source, piece) {
             self.failure = Some(failure);
@@ -130,24 +136,20 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
             }
 
             // The record spans a refill of the buffer, is the terminator, or is corrupt.
-            let path_length = source.length("path")?.ok_or(LoadError::Length("path", -1))?;
-            let path = source.bytes(path_length)?.to_vec();
-            if path == b"/" {
+            let mut path = Vec::new();
+            if !source.next_path(&mut path)? {
                 self.has_ended = true;
                 return if self.nodes == 0 { Err(LoadError::NoRoot) } else { Ok(()) };
             }
 
-            let data_length = source.length("data")?;
-            let data = match data_length {
-                Some(length) => Some(source.bytes(length)?.to_vec()),
-                None => None,
-            };
+            let data_length = source.length(LengthField::Data)?;
+            let mut data = Vec::new();
+            source.bytes(data_length.unwrap_or(0), Some(&mut data))?;
             let tail: [u8; TAIL_BYTES] = source.array()?;
-            self.decode_node(
-                &NodeBytes { path: &path, data: data.as_deref(), tail: &tail },
-                piece,
-            )?;
-            bytes += path_length + data_length.unwrap_or(0) + TAIL_BYTES;
+
+            let node = NodeBytes { path: &path, data: data_length.map(|_| &data[..]), tail: &tail };
+            self.decode_node(&node, piece)?;
+            bytes += path.len() + data.len() + TAIL_BYTES;
         }
         Ok(())
     }

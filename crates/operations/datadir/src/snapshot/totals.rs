@@ -1,10 +1,10 @@
 //! Sums up a snapshot for verification, with or without building its tree.
 
-use super::{int, load_from_disk, visit_nodes};
+use super::{Body, load_from_disk, visit_nodes};
 use crate::Failure;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_store::DiskRef;
-use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotReader};
+use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_tree::TreeOptions;
 use oxkeeper_tree::digest::node_digest;
 use std::io;
@@ -37,7 +37,7 @@ impl Totals {
 
     /// Computes the totals while holding one znode at a time.
     pub(super) fn scan(disk: &DiskRef, file: &Path) -> io::Result<Self> {
-        let sessions = int(&mut SnapshotReader::open(disk, file)?)?.max(0) as usize;
+        let sessions = Body::open(disk, file)?.session_count()?;
 
         let mut nodes = 0;
         let mut digest = 0u64;
