@@ -125,6 +125,16 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
     Some((&path[..slash], &path[slash + 1..]))
 }
 
+/// Returns the path of the parent. Unlike [`split`], it names the root "/". The root is its own
+/// parent.
+#[inline]
+pub fn parent(path: &str) -> &str {
+    match path.bytes().rposition(|byte| byte == b'/') {
+        Some(0) | None => "/",
+        Some(slash) => &path[..slash],
+    }
+}
+
 /// Returns the position of the last slash. Looks at eight bytes at a time.
 #[inline]
 pub fn last_slash(path: &[u8]) -> Option<usize> {
@@ -231,6 +241,13 @@ mod tests {
                     assert_eq!(last_slash(&path), Some(at), "{path:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn parent_names_the_root_with_a_slash() {
+        for (path, expected) in [("/a/b", "/a"), ("/a", "/"), ("/", "/"), ("", "/")] {
+            assert_eq!(parent(path), expected, "{path:?}");
         }
     }
 

@@ -29,6 +29,7 @@ use crate::tree::node::Node;
 use crate::tree::parent_cache::ParentCache;
 use crate::txn::change::Change;
 use oxkeeper_proto::collections::SeededState;
+use oxkeeper_proto::path::parent;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};
 use std::borrow::Cow;
@@ -826,14 +827,6 @@ impl Watches {
 
 /// A list of paths in a SetWatches.
 type PathList<'a> = Option<Vec<Option<Cow<'a, str>>>>;
-
-/// Returns the path of the parent. That of "/" is "/".
-fn parent(path: &str) -> &str {
-    match path.bytes().rposition(|byte| byte == b'/') {
-        Some(0) | None => "/",
-        Some(at) => &path[..at],
-    }
-}
 
 fn hash(hasher: &SeededState, path: &str) -> u64 {
     let mut state = hasher.build_hasher();

@@ -273,8 +273,7 @@ impl<'a> Subtree<'a> {
     ) {
         let NewZnode { data, kind, parent_cversion, .. } = new;
 
-        let parent = path::split(path).map_or("/", |(parent, _)| parent);
-        let parent = if parent.is_empty() { "/" } else { parent };
+        let parent = path::parent(path);
         match self.nodes.get_mut(parent) {
             Some(parent) => {
                 parent.next_sequence = match parent_cversion {

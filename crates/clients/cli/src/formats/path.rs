@@ -1,5 +1,7 @@
 //! Validates paths as Java's client does, with its messages.
 
+pub(crate) use oxkeeper_proto::path::parent;
+
 /// Why a path is invalid. It is shown as Java's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
@@ -80,11 +82,6 @@ fn first_invalid(path: &str) -> Option<(usize, &'static str)> {
 pub(crate) fn child(parent: &str, name: &str) -> String {
     let parent = if parent == "/" { "" } else { parent };
     format!("{parent}/{name}")
-}
-
-/// Returns the path of the parent. The root is its own parent.
-pub(crate) fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map(|(parent, _)| parent).filter(|path| !path.is_empty()).unwrap_or("/")
 }
 
 /// Returns whether `path` is `top` or below it. `top` must not be the root.

@@ -3,6 +3,7 @@
 //! The digest is a sum over all znodes. A transaction thus changes it by as much as it changes the
 //! sum over the znodes that it writes and their parents.
 
+use oxkeeper_proto::path::parent;
 use oxkeeper_proto::records::{StatPersisted, TxnHeader};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_proto::znode_change::{NewZnode, ZnodeChange, for_each_change};
@@ -31,7 +32,7 @@ impl PartialTree {
     pub(super) fn track(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
         for_each_change(header, txn, &mut |path, _| {
             self.0.insert(key(path).to_owned(), None);
-            self.0.insert(parent_of(path).to_owned(), None);
+            self.0.insert(key(parent(path)).to_owned(), None);
         });
     }
 
@@ -69,7 +70,7 @@ impl PartialTree {
                 };
                 self.load(path, data, stat);
 
-                self.change_stat(parent_of(path), |parent| {
+                self.change_stat(key(parent(path)), |parent| {
                     let cversion = parent_cversion.unwrap_or(parent.cversion.wrapping_add(1));
                     if cversion > parent.cversion {
                         parent.cversion = cversion;
@@ -81,7 +82,7 @@ impl PartialTree {
                 if let Some(node) = self.0.get_mut(path) {
                     *node = None;
                 }
-                self.change_stat(parent_of(path), |parent| parent.pzxid = parent.pzxid.max(zxid));
+                self.change_stat(key(parent(path)), |parent| parent.pzxid = parent.pzxid.max(zxid));
             }
             ZnodeChange::SetData { data, version, .. } => {
                 if let Some(Some(node)) = self.0.get_mut(path) {
@@ -106,10 +107,6 @@ impl PartialTree {
 /// Returns a path as the key of a [`PartialTree`], in which the root's path is empty.
 fn key(path: &str) -> &str {
     if path == "/" { "" } else { path }
-}
-
-fn parent_of(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 #[cfg(test)]

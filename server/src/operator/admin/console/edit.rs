@@ -48,10 +48,7 @@ pub(super) fn handle(
         return refuse(413, "The request body is unreadable or larger than 64 KB.");
     };
 
-    let parent = match path.rfind('/') {
-        Some(0) | None => "/",
-        Some(slash) => &path[..slash],
-    };
+    let parent = oxkeeper_proto::path::parent(path);
     let change = match action {
         "create" => match attached.dispatcher.tree().get(parent) {
             Some(node) => Change::Create { data: &data, acl: node.acl().clone() },
