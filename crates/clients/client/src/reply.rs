@@ -1,7 +1,7 @@
 //! Decodes the bodies of replies. Paths are the server's;
 //! [`Chroot::cut_or_keep`](crate::Chroot::cut_or_keep) removes the chroot.
 
-use oxkeeper_proto::records::Stat;
+use oxkeeper_proto::records::{MultiHeader, Stat};
 use oxkeeper_proto::{
     ErrorCode, InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, WriteKind,
 };
@@ -205,13 +205,12 @@ pub fn multi(body: &[u8]) -> Result<Vec<MultiResult<'_>>, JuteError> {
     let mut r = reader(body);
     let mut results = Vec::new();
     loop {
-        let op = OpCode(r.int()?);
-        let is_last = r.boolean()?;
-        let _error = r.int()?;
-        if is_last {
+        let header = MultiHeader::read(&mut r)?;
+        if header.done {
             return Ok(results);
         }
 
+        let op = OpCode(header.kind);
         results.push(match op.kind() {
             Some(OpKind::Write(WriteKind::Create)) => {
                 MultiResult::Created { path: text(&mut r)?, stat: None }
