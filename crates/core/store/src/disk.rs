@@ -48,6 +48,7 @@ pub use real::RealDisk;
 pub use release::is_release_queue_full;
 pub use stored::Stored;
 
+use oxkeeper_proto::Zxid;
 use rustix::io::Errno;
 use std::io;
 use std::ops::Range;
@@ -314,6 +315,19 @@ pub fn is_temporary(error: &io::Error) -> bool {
 /// Returns whether a file or its directory does not exist. NFS has its own error for that.
 pub(crate) fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle)
+}
+
+/// Lists the files in whose names `zxid_of` finds a zxid, sorted by that zxid and then by name.
+pub fn list_by_zxid(
+    disk: &DiskRef,
+    directory: &Path,
+    zxid_of: impl Fn(&str) -> Option<Zxid>,
+) -> io::Result<Vec<(Zxid, String)>> {
+    let entries = disk.list(directory)?.into_iter();
+    let mut found: Vec<_> =
+        entries.filter_map(|entry| Some((zxid_of(&entry.name)?, entry.name))).collect();
+    found.sort();
+    Ok(found)
 }
 
 /// Reads until the buffer is full or the file ends; returns the bytes read.

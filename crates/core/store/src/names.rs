@@ -140,7 +140,12 @@ pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
 
 /// Returns whether a log has the name that a server would give it, without a suffix like `.bak`.
 pub fn is_standard_log_name(name: &str) -> bool {
-    log_zxid(name).is_some_and(|zxid| name == log_name(zxid))
+    standard_log_zxid(name).is_some()
+}
+
+/// Returns the zxid in the name of a log, if that is a [standard name](is_standard_log_name).
+pub(crate) fn standard_log_zxid(name: &str) -> Option<Zxid> {
+    log_zxid(name).filter(|zxid| name == log_name(*zxid))
 }
 
 /// Returns the name of the log that a file is the complete copy of.

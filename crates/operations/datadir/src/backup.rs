@@ -401,14 +401,8 @@ impl Backup {
         directory: &Path,
         is_wanted: fn(&str) -> bool,
     ) -> Result<Vec<(Zxid, String)>, Failure> {
-        let entries =
-            self.disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
-        let zxid = |name: &str| names::log_zxid(name).or_else(|| names::snapshot_zxid(name));
-        let wanted = entries.into_iter().filter(|entry| is_wanted(&entry.name));
-        let mut found: Vec<_> =
-            wanted.filter_map(|entry| Some((zxid(&entry.name)?, entry.name))).collect();
-        found.sort();
-        Ok(found)
+        let zxid_of = |name: &str| names::data_file_zxid(name).filter(|_| is_wanted(name));
+        crate::purge::list(&self.disk, directory, zxid_of)
     }
 
     /// Returns the failure for an I/O error on the target's file `name`.

@@ -3,6 +3,7 @@
 
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::list_by_zxid;
 use oxkeeper_store::{Disk as _, DiskRef, RealDisk, names, snapshot};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -149,11 +150,7 @@ fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
 pub(crate) fn list(
     disk: &DiskRef,
     directory: &Path,
-    zxid: fn(&str) -> Option<Zxid>,
+    zxid: impl Fn(&str) -> Option<Zxid>,
 ) -> Result<Vec<(Zxid, String)>, Failure> {
-    let entries = disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
-    let mut found: Vec<(Zxid, String)> =
-        entries.into_iter().filter_map(|entry| Some((zxid(&entry.name)?, entry.name))).collect();
-    found.sort();
-    Ok(found)
+    list_by_zxid(disk, directory, zxid).map_err(|error| Failure::of_file(directory, &error))
 }

@@ -113,7 +113,7 @@ fn read_entries(
             Ok(file) => file,
             // Skip a file that was removed since the listing, and a dangling symbolic link. A
             // dangling link with the name of a log or snapshot is an error instead.
-            Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
+            Err(Errno::NOENT) if !(names::data_file_zxid(name).is_some() && is_link()) => continue,
             // Callers recognise an outage by its error number.
             Err(error) if is_unreachable(&error.into()) => return Err(error.into()),
             Err(error) => {
@@ -139,8 +139,7 @@ impl<T: Root> Disk for T {
         // A pass takes several system calls. If two logs are created meanwhile, it can miss the
         // first and find the second, which looks like a gap in the history. Logs are created in
         // order, so a second pass finds all that precede the newest one.
-        let zxid_of =
-            |name: &str| names::log_zxid(name).filter(|_| names::is_standard_log_name(name));
+        let zxid_of = names::standard_log_zxid;
         let logs: BTreeSet<_> = entries.iter().filter_map(|it| zxid_of(&it.name)).collect();
         if let Some(newest) = logs.last() {
             let is_missed = |name: &str| {
@@ -321,11 +320,6 @@ fn warn_of_unsupported_directory_fsync(directory: &Path, error: &io::Error) {
             directory.display()
         );
     });
-}
-
-/// Returns whether a file name is that of a transaction log or a snapshot.
-fn is_log_or_snapshot(name: &str) -> bool {
-    names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some()
 }
 
 struct RealFile {

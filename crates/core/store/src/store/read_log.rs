@@ -1,6 +1,7 @@
 //! Reads the transaction logs of a running server, to sync a learner or to load the tree again.
 
 use super::Store;
+use crate::disk::list_by_zxid;
 use crate::format::log::visit_records;
 use crate::names;
 use crate::recovery::{self, OpenError, Replay};
@@ -194,14 +195,6 @@ impl Store {
 
     /// Returns the logs with standard names, oldest first.
     pub(crate) fn logs(&self) -> io::Result<Vec<NamedLog>> {
-        let mut logs: Vec<NamedLog> = self
-            .disk
-            .list(&self.directories.logs())?
-            .into_iter()
-            .filter(|entry| names::is_standard_log_name(&entry.name))
-            .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
-            .collect();
-        logs.sort();
-        Ok(logs)
+        list_by_zxid(&self.disk, &self.directories.logs(), names::standard_log_zxid)
     }
 }

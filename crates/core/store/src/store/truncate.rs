@@ -1,7 +1,7 @@
 //! Truncates the transaction logs and snapshots to a zxid when the leader sends TRUNC
 //! (`truncated-everywhere`).
 
-use crate::disk::{OpenMode, is_permission_denied};
+use crate::disk::{OpenMode, is_permission_denied, list_by_zxid};
 use crate::format::log::scan_bytes;
 use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
@@ -113,15 +113,11 @@ impl Store {
         };
 
         let directory = self.directories.snapshots();
-        let entries =
-            self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
-        let (mut later_snapshots, mut earlier): (Vec<_>, Vec<_>) = entries
-            .into_iter()
-            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
-            .partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
-        later_snapshots.sort();
+        let snapshots = list_by_zxid(&self.disk, &directory, names::snapshot_zxid)
+            .map_err(|error| OpenError::Io(directory.clone(), error))?;
+        let (later_snapshots, mut earlier): (Vec<_>, Vec<_>) =
+            snapshots.into_iter().partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
         earlier.retain(|(_, name)| names::is_standard_snapshot_name(name));
-        earlier.sort();
 
         // The remaining history needs an intact snapshot to start from. The leader is waiting, so
         // verify the snapshots from the newest on, and stop at the first intact one.

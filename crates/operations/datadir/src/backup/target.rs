@@ -37,7 +37,7 @@ pub(crate) fn check_target(target: &Path, lock: &Path) -> Result<(), Failure> {
     // A directory that cannot be read fails later, with the reason.
     let entries = directories.iter().filter_map(|directory| fs::read_dir(directory).ok());
     let mut file_names = entries.flatten().flatten().map(|entry| entry.file_name());
-    let is_data = |name: &str| names::log_zxid(name).or(names::snapshot_zxid(name)).is_some();
+    let is_data = |name: &str| names::data_file_zxid(name).is_some();
     match file_names.find(|name| name.to_str().is_some_and(is_data)) {
         Some(name) => Err(Failure::unexpected(format!(
             "{display_path} may be a server's directory: it has {}, but no {}. Check that --to \

@@ -154,7 +154,9 @@ fn note_target_risks(
     notes: &mut Vec<String>,
 ) -> Result<(), Failure> {
     // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
-    let has_files = |zxid| purge::list(disk, &to.snapshots(), zxid).map(|found| !found.is_empty());
+    let has_files = |zxid: fn(&str) -> _| {
+        purge::list(disk, &to.snapshots(), zxid).map(|found| !found.is_empty())
+    };
     if to.data == to.log && has_files(names::snapshot_zxid)? && !has_files(names::log_zxid)? {
         notes.push(format!(
             "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
