@@ -4,6 +4,7 @@
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::list_by_zxid;
+use oxkeeper_store::store::purge::{obsolete_logs, oldest_retained};
 use oxkeeper_store::{Disk as _, DiskRef, RealDisk, names, snapshot};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -90,27 +91,13 @@ pub(crate) fn obsolete_files(
     let disk = RealDisk::shared();
     let found = list(&disk, snapshots, names::snapshot_zxid)?;
 
-    let mut oldest_kept = None;
-    let mut good = 0;
-    for (zxid, name) in found.iter().rev() {
-        if good == retain {
-            break;
-        }
-        if !names::is_standard_snapshot_name(name) {
-            continue;
-        }
-        match snapshot::verify(&disk, &snapshots.join(name)) {
-            Ok(_) => {
-                good += 1;
-                oldest_kept = Some(*zxid);
-            }
-            Err(error) => writeln!(
-                err,
-                "Invalid snapshot {} does not count as retained: {error}",
-                snapshots.join(name).display()
-            )?,
-        }
-    }
+    let is_intact = |name: &String| -> io::Result<bool> {
+        let path = snapshots.join(name);
+        let Err(error) = snapshot::verify(&disk, &path) else { return Ok(true) };
+        writeln!(err, "Invalid snapshot {} does not count as retained: {error}", path.display())?;
+        Ok(false)
+    };
+    let oldest_kept = oldest_retained(found.iter().rev(), String::as_str, retain, is_intact)?;
     let Some(oldest_kept) = oldest_kept else { return Ok(Vec::new()) };
 
     // Snapshots go first, so that an interrupted purge leaves none without the log after it. (Java
@@ -121,15 +108,8 @@ pub(crate) fn obsolete_files(
         .map(|(_, name)| snapshots.join(name))
         .collect();
 
-    let found = list(&disk, logs, names::log_zxid)?;
-    // The last log that begins at or before the snapshot may contain transactions after it.
-    let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
-    obsolete.extend(
-        found
-            .iter()
-            .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
-            .map(|(_, name)| logs.join(name)),
-    );
+    let old_logs = obsolete_logs(&disk, logs, oldest_kept);
+    obsolete.extend(old_logs.map_err(|error| Failure::of_file(logs, &error))?);
     Ok(obsolete)
 }
 

@@ -1,6 +1,9 @@
 //! Removes snapshots and logs that are no longer needed (`autopurge`). The caller decides when.
+//!
+//! [`oldest_retained`] and [`obsolete_logs`] are the rule. The purge tool and backups apply it too,
+//! without a [`Store`].
 
-use crate::disk::{Entry, is_temporary, is_unreachable};
+use crate::disk::{DiskRef, Entry, is_temporary, is_unreachable, list_by_zxid};
 use crate::names;
 use crate::snapshot;
 use crate::store::Store;
@@ -26,6 +29,47 @@ pub struct ObsoleteFiles {
     pub files: Vec<PathBuf>,
     /// The verified snapshot that makes them obsolete.
     retained: PathBuf,
+}
+
+/// Returns the zxid of the oldest snapshot that a purge retains; `None` if no snapshot is intact.
+/// All snapshots before that zxid are obsolete. Only intact snapshots with standard names count
+/// towards `retain`.
+///
+/// # Errors
+/// The first error of `is_intact`.
+pub fn oldest_retained<'a, File: 'a, E>(
+    newest_first: impl Iterator<Item = &'a (Zxid, File)>,
+    name_of: fn(&File) -> &str,
+    retain: usize,
+    mut is_intact: impl FnMut(&File) -> Result<bool, E>,
+) -> Result<Option<Zxid>, E> {
+    let mut retained = Vec::new();
+    for (zxid, file) in newest_first {
+        if retained.len() == retain {
+            break;
+        }
+        if names::is_standard_snapshot_name(name_of(file)) && is_intact(file)? {
+            retained.push(*zxid);
+        }
+    }
+    Ok(retained.last().copied())
+}
+
+/// Returns the logs that only snapshots before `oldest_retained` need, oldest first.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn obsolete_logs(
+    disk: &DiskRef,
+    directory: &Path,
+    oldest_retained: Zxid,
+) -> io::Result<Vec<PathBuf>> {
+    let mut logs = list_by_zxid(disk, directory, names::log_zxid)?;
+
+    // The newest log that begins at or before the snapshot may contain transactions after it.
+    let needed = logs.iter().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= oldest_retained).max();
+    logs.retain(|(zxid, _)| *zxid < oldest_retained && Some(*zxid) != needed);
+    Ok(logs.iter().map(|(_, name)| directory.join(name)).collect())
 }
 
 impl Store {
@@ -83,28 +127,19 @@ impl Store {
         found: &[(Zxid, Entry)],
         retain: usize,
     ) -> Result<Option<Zxid>, UnverifiedSnapshot> {
-        let mut retained = Vec::new();
-        for (zxid, entry) in
-            found.iter().filter(|(_, entry)| names::is_standard_snapshot_name(&entry.name))
-        {
-            if retained.len() == retain.max(MIN_RETAINED) {
-                break;
-            }
-
+        let is_intact = |entry: &Entry| {
             let key = (entry.name.clone(), entry.size);
             match self.verified_snapshots.get(&key) {
-                Some(Some(true)) => retained.push(*zxid),
                 // A corrupt or unreadable snapshot does not count towards `retain`.
-                Some(_) => {}
-                None => {
-                    return Err(UnverifiedSnapshot {
-                        path: self.directories.snapshots().join(&entry.name),
-                        key,
-                    });
-                }
+                Some(outcome) => Ok(*outcome == Some(true)),
+                None => Err(UnverifiedSnapshot {
+                    path: self.directories.snapshots().join(&entry.name),
+                    key,
+                }),
             }
-        }
-        Ok(retained.last().copied())
+        };
+
+        oldest_retained(found.iter(), |entry| &entry.name, retain.max(MIN_RETAINED), is_intact)
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
@@ -155,29 +190,11 @@ impl Store {
         for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_retained) {
             files.push(snapshots.join(&entry.name));
         }
-        files.extend(self.obsolete_logs(oldest_retained)?);
+        files.extend(obsolete_logs(&self.disk, &self.directories.logs(), oldest_retained)?);
         files.extend(self.replaced_before(oldest_retained)?);
 
         self.own_snapshots.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
         Ok(ObsoleteFiles { files, retained })
-    }
-
-    /// Returns the logs that only snapshots before `oldest_retained` need, oldest first.
-    fn obsolete_logs(&self, oldest_retained: Zxid) -> io::Result<Vec<PathBuf>> {
-        let directory = self.directories.logs();
-        let mut logs: Vec<(Zxid, String)> = self
-            .disk
-            .list(&directory)?
-            .into_iter()
-            .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
-            .collect();
-        logs.sort();
-
-        // The newest log that begins at or before the snapshot may contain transactions after it.
-        let needed =
-            logs.iter().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= oldest_retained).max();
-        logs.retain(|(zxid, _)| *zxid < oldest_retained && Some(*zxid) != needed);
-        Ok(logs.iter().map(|(_, name)| directory.join(name)).collect())
     }
 
     /// Removes one of the obsolete files. After the last one, makes the removals durable.
