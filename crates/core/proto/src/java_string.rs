@@ -154,6 +154,18 @@ pub fn hash(text: &str) -> u32 {
     hash_utf8(text.as_bytes())
 }
 
+/// Returns the bucket of a key in a `java.util.Properties` (since Java 9) with this many keys. Java
+/// lists the keys in the order of their buckets.
+pub fn properties_bucket(key: &str, keys: usize) -> usize {
+    let mut buckets = 16;
+    while keys >= buckets / 4 * 3 {
+        buckets *= 2;
+    }
+
+    let hash = hash(key);
+    (hash ^ (hash >> 16)) as usize & 0x7fff_ffff & (buckets - 1)
+}
+
 /// Works like [`hash`], without validating ASCII text first.
 ///
 /// # Panics

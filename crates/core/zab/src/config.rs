@@ -12,7 +12,7 @@ pub(crate) mod record;
 
 use crate::config::quorum::{Hierarchy, Quorum, Sid};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use oxkeeper_proto::java_string;
+use oxkeeper_proto::java_string::properties_bucket;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -656,17 +656,6 @@ fn hash_map_order(keys: impl Iterator<Item = i64>, put_order: impl Fn(&i64) -> u
         ((hash ^ (hash >> 16)) as usize & (buckets - 1), put_order(key))
     });
     keys
-}
-
-/// Returns the bucket of a key in a `java.util.Properties` (since Java 9) with this many keys.
-fn properties_bucket(key: &str, keys: usize) -> usize {
-    let mut buckets = 16;
-    while keys >= buckets / 4 * 3 {
-        buckets *= 2;
-    }
-
-    let hash = java_string::hash(key);
-    (hash ^ (hash >> 16)) as usize & 0x7fff_ffff & (buckets - 1)
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Converts configurations of the ensemble for `config -c` and `reconfig -file`, by Java's rules
 //! and with its messages.
+//!
+//! The server's parser (`oxkeeper_zab::Member::parse`) cannot serve here. It has its own messages,
+//! reports errors in another order, and rejects or respells values that the shell only passes on.
 
 use crate::formats::text;
 use oxkeeper_java_text::number::NumberError;
@@ -179,7 +182,7 @@ fn bracketed_if_ipv6(host: &str) -> String {
 /// `<version> host:port,host:port`. As in ZooKeeper 3.10, TLS ports are not listed.
 pub(crate) fn client_addresses(configuration: &str) -> String {
     let entries = entries(configuration.as_bytes()).unwrap_or_default();
-    let buckets = java_bucket_count(entries.len());
+    let keys = entries.len();
 
     let mut version = String::new();
     let mut servers = Vec::new();
@@ -195,24 +198,9 @@ pub(crate) fn client_addresses(configuration: &str) -> String {
     }
 
     // zkCli lists the servers in the order of its hash table.
-    servers.sort_by_key(|(key, _)| java_hash(key) & (buckets - 1));
+    servers.sort_by_key(|(key, _)| java_string::properties_bucket(key, keys));
     let addresses: Vec<String> = servers.into_iter().map(|(_, address)| address).collect();
     format!("{version} {}", addresses.join(","))
-}
-
-/// Returns the size of Java's hash table: 16 buckets, which double when three quarters are used.
-fn java_bucket_count(entries: usize) -> usize {
-    let mut buckets = 16;
-    while entries * 4 >= buckets * 3 {
-        buckets *= 2;
-    }
-    buckets
-}
-
-/// Computes the hash of a string in Java's hash table.
-fn java_hash(key: &str) -> usize {
-    let hash = java_string::hash(key);
-    (hash ^ (hash >> 16)) as usize
 }
 
 /// Converts the file of `reconfig -file` into the text that is sent: members and version as servers
