@@ -143,8 +143,6 @@ pub struct Loaded<T> {
     pub name: String,
     /// Its digest section.
     pub digest: Option<SnapshotDigest>,
-    /// The last zxid that its writer had processed.
-    pub last_zxid: Option<Zxid>,
 }
 
 /// The content of a directory.
@@ -203,10 +201,10 @@ fn load_newest<T, E: fmt::Display>(
             load_snapshot(location.disk, &path, &mut load)
         };
         match attempt {
-            Ok((state, SnapshotEnd { digest, last_zxid })) => {
+            Ok((state, SnapshotEnd { digest, .. })) => {
                 // A corrupt file with the same zxid, in another compression, no longer matters.
                 snapshots.failed.retain(|failed| *failed != zxid);
-                snapshots.loaded = Some(Loaded { state, zxid, name, digest, last_zxid });
+                snapshots.loaded = Some(Loaded { state, zxid, name, digest });
                 break;
             }
             Err(reason) => {

@@ -78,21 +78,6 @@ impl Latency {
         self.count += 1;
         self.total_ms += ms;
     }
-
-    /// Combines the latencies of two sources.
-    #[must_use]
-    pub fn merge(self, other: Latency) -> Latency {
-        match (self.count, other.count) {
-            (_, 0) => self,
-            (0, _) => other,
-            _ => Latency {
-                count: self.count + other.count,
-                total_ms: self.total_ms + other.total_ms,
-                min_ms: self.min_ms.min(other.min_ms),
-                max_ms: self.max_ms.max(other.max_ms),
-            },
-        }
-    }
 }
 
 /// Statistics of one front. The server resets those fields that it adds to its metrics.

@@ -246,11 +246,6 @@ impl Tree {
         self.find_child(self.find_quota_parent(root)?, STATS.as_bytes())
     }
 
-    /// Returns all quotas, for metrics.
-    pub fn quotas(&self) -> impl Iterator<Item = QuotaStatus> {
-        self.quotas.roots.iter().filter_map(|root| self.quota(root))
-    }
-
     /// Returns the root paths of the quotas in ascending order, beginning at `first` or the next
     /// greater one.
     pub fn quota_roots_from(&self, first: &str) -> impl Iterator<Item = &str> {

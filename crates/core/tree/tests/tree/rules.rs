@@ -255,7 +255,7 @@ fn quotas_count_created_and_deleted_nodes() {
         (&*quota.root, quota.limit.count(), quota.limit.byte_hard_limit(), quota.usage.count()),
         ("/a", 3, 100, 2)
     );
-    assert_eq!(tree.quotas().count(), 1);
+    assert_eq!(tree.quota_roots_from("").count(), 1);
     assert_eq!(
         (tree.quota_root("/ab"), tree.quota_root("/"), tree.quota_root("/a")),
         (None, None, Some("/a"))

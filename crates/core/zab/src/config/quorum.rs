@@ -70,11 +70,6 @@ fn total<'a>(weights: impl Iterator<Item = &'a i64>) -> i128 {
 }
 
 impl Quorum {
-    /// The quorum of an ensemble of one.
-    pub fn single(sid: Sid) -> Self {
-        Quorum::Majority(BTreeSet::from([sid]))
-    }
-
     /// Returns whether the voters that are `in_favour` are a quorum.
     pub fn is_reached(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         match self {
