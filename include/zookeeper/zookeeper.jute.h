@@ -1,6 +1,6 @@
 /*
  * The records of ZooKeeper's protocol and files as C structures.
- * Written by `cargo xtask jute` from crates/core/proto/zookeeper.jute: edit that file, not this one.
+ * Written by `cargo xtask jute` from crates/support/proto/zookeeper.jute: edit that file, not this one.
  *
  * allocate_X_vector and deallocate_X use malloc and free. The serialize_ and deserialize_ functions are in the
  * static archives only.

@@ -1,6 +1,6 @@
 // Prints what Java makes of malformed and valid UTF-8: for each class of byte sequences a CRC-32 over the UTF-16
 // code units (high byte first, each string followed by the unit FFFF, which no decoding gives back as such at its
-// end) of new String(bytes, UTF_8). The same classes are made in crates/core/proto/tests/java_string.rs.
+// end) of new String(bytes, UTF_8). The same classes are made in crates/support/proto/tests/java_string.rs.
 //
 //   java Digest.java > digests.txt
 

@@ -8,7 +8,7 @@ type Generator = fn(&JuteFile) -> String;
 
 /// Generated files and their generators.
 const OUTPUTS: &[(&str, Generator)] = &[
-    ("crates/core/proto/src/records.rs", rust_records),
+    ("crates/support/proto/src/records.rs", rust_records),
     ("include/zookeeper/zookeeper.jute.h", c::header),
     ("capi/src/records.rs", c::rust_structures),
     ("capi/archive/src/records.rs", c::rust_archive),
@@ -19,7 +19,7 @@ const OUTPUTS: &[(&str, Generator)] = &[
 /// # Errors
 /// If a file cannot be read, parsed or written.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
-    let idl = root.join("crates/core/proto/zookeeper.jute");
+    let idl = root.join("crates/support/proto/zookeeper.jute");
     let text = std::fs::read_to_string(&idl).map_err(|e| format!("{}: {e}", idl.display()))?;
     let file = oxkeeper_jute_gen::parse(&text).map_err(|e| format!("{}: {e}", idl.display()))?;
     for (path, write) in OUTPUTS {

@@ -18,7 +18,7 @@ enum Item<'a> {
 pub fn header(file: &JuteFile) -> String {
     let mut out = String::from(
         "/*\n * The records of ZooKeeper's protocol and files as C structures.\n * Written by \
-         `cargo xtask jute` from crates/core/proto/zookeeper.jute: edit that file, not this one.\n *\n \
+         `cargo xtask jute` from crates/support/proto/zookeeper.jute: edit that file, not this one.\n *\n \
          * allocate_X_vector and deallocate_X use malloc and free. The serialize_ and \
          deserialize_ functions are in the\n * static archives only.\n */\n#ifndef \
          __ZOOKEEPER_JUTE__\n#define __ZOOKEEPER_JUTE__\n\n#include \"recordio.h\"\n\n#ifdef \
@@ -251,7 +251,7 @@ mod tests {
     fn generated_c_files_are_up_to_date() {
         let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
         let idl =
-            std::fs::read_to_string(format!("{root}/crates/core/proto/zookeeper.jute")).unwrap();
+            std::fs::read_to_string(format!("{root}/crates/support/proto/zookeeper.jute")).unwrap();
         let file = crate::parse(&idl).unwrap();
         for (path, text) in [
             ("include/zookeeper/zookeeper.jute.h", header(&file)),

@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn generated_rust_records_are_up_to_date() {
-        let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/proto");
+        let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto");
         let idl = std::fs::read_to_string(format!("{root}/zookeeper.jute")).unwrap();
         let committed = std::fs::read_to_string(format!("{root}/src/records.rs")).unwrap();
         assert!(committed == rust_records(&parse(&idl).unwrap()), "stale: run `cargo xtask jute`");

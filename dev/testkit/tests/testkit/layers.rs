@@ -1,7 +1,9 @@
 //! Tests that imports run in one direction within each layered crate, and never through the
-//! re-exports of its `lib.rs`, and that all crates use one module style.
+//! re-exports of its `lib.rs`; that dependencies run in one direction between the groups of crates;
+//! and that all crates use one module style.
 
 use oxkeeper_testkit::{assert_layers, manual};
+use std::collections::BTreeMap;
 
 /// Each package's directory and its layers, lowest first. [`assert_layers`] has the rules.
 const PACKAGES: &[(&str, &[&str])] = &[
@@ -140,6 +142,51 @@ fn modules_depend_only_on_lower_layers() {
     for (package, layers) in PACKAGES {
         assert_layers(package, layers);
     }
+}
+
+/// The groups of the product's crates, lowest first.
+const GROUPS: [&str; 8] = [
+    "crates/support/",
+    "crates/security/",
+    "crates/core/",
+    "crates/operations/",
+    "crates/clients/",
+    "capi/",
+    "server/",
+    "oxkeeper/",
+];
+
+/// Tests may use any crate, so `dev-dependencies` do not count.
+#[test]
+fn no_group_of_crates_depends_on_a_higher_one() {
+    let mut rank_of = BTreeMap::new();
+    let mut manifests = Vec::new();
+    for path in ["crates", "capi", "server", "oxkeeper"].into_iter().flat_map(manual::files) {
+        if path.ends_with("/Cargo.toml") {
+            let rank = GROUPS.iter().position(|group| path.starts_with(group)).expect(&path);
+            let text = manual::read(&path);
+            let name = text.split('"').nth(1).expect("a manifest begins with the name").to_owned();
+            rank_of.insert(name, rank);
+            manifests.push((path, rank, text));
+        }
+    }
+
+    let mut count = 0;
+    for (path, rank, text) in &manifests {
+        for table in text.split("\n[") {
+            let (header, rows) = table.split_once(']').expect("a table has a header");
+            if !header.ends_with("dependencies") || header.ends_with("dev-dependencies") {
+                continue;
+            }
+
+            let names = rows.lines().filter_map(|row| row.split(['.', ' ']).next());
+            for name in names.filter(|name| name.starts_with("oxkeeper")) {
+                assert!(rank_of.get(name).is_some_and(|it| it <= rank), "{path} uses {name}");
+                count += 1;
+            }
+        }
+    }
+    assert!(count > manifests.len(), "only {count} dependencies were read");
 }
 
 #[test]
