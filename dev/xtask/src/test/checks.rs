@@ -3,7 +3,7 @@
 //!
 //! | | main lane | I/O-bound lane | CPU-bound lane, when idle |
 //! |---|---|---|---|
-//! | first | builds, server tests | prerequisites | Clippy and the other lints |
+//! | first | builds, slow crate tests | prerequisites | Clippy and the other lints |
 //! | then | black box | its background modules | the simulator, fuzzers |
 //! | last | its modules that run alone | | the same |
 
@@ -47,12 +47,13 @@ const WORKFLOW_LINT: &str = r#"shellcheck -x .ci/*; PATH="$PATH:$TOOLS" actionli
 
 /// Returns the steps of plain `cargo xtask test`, the contributor's command.
 pub(super) fn quick() -> Vec<Step> {
-    for_whole_run(quick_table(), &quick::test_binaries())
+    let server = Step::new(DEBUG_BUILD, &["cargo", "build", "--workspace", "--bin=oxkeeper"]);
+    for_whole_run(quick_table(), server.args(&quick::test_binaries()).args(&["--test=sim"]).build())
 }
 
 /// Returns the other steps of CI.
 pub(super) fn remaining() -> Vec<Step> {
-    for_whole_run(remaining_table(), &["--tests", "--examples"].map(str::to_owned))
+    for_whole_run(remaining_table(), debug_build().args(&["--tests", "--examples"]))
 }
 
 /// Returns each step of CI once.
@@ -96,14 +97,14 @@ pub(super) fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
     chosen.into_iter().map(|step| step.lane(Lane::Main)).collect()
 }
 
-/// Adds the test targets to the debug build, and lets the steps wait for the builds.
-fn for_whole_run(mut steps: Vec<Step>, test_targets: &[String]) -> Vec<Step> {
+/// Replaces the debug build by one that also compiles tests, and lets the steps wait for the builds.
+fn for_whole_run(mut steps: Vec<Step>, with_tests: Step) -> Vec<Step> {
     let mut builds = vec![DEBUG_BUILD, C_LIBRARY, RELEASE_BUILD, DEBUG_C_LIBRARY];
     builds.retain(|build| steps.iter().any(|step| step.name == *build));
 
     for step in &mut steps {
         if step.name == DEBUG_BUILD {
-            *step = debug_build().args(test_targets);
+            *step = with_tests.clone();
         } else if step.tests != Tests::Unchecked && step.lane != Lane::Main {
             // A build at normal priority would starve this step's servers. In the main lane, the
             // steps follow the builds anyway.
@@ -117,9 +118,10 @@ fn quick_table() -> Vec<Step> {
     let mut steps = vec![
         Step::new("format", &["cargo", "fmt", "--all", "--check"]).timeout_minutes(10),
         debug_build(),
+        crate_tests::unit_test_build(),
+        c_library(),
         crate_tests::unit_tests(),
         crate_tests::first_seeds(),
-        c_library(),
     ];
     steps.extend(quick::quick_steps());
     steps
@@ -133,7 +135,7 @@ fn remaining_table() -> Vec<Step> {
         Step::xtask("licences", &["licences"]).timeout_minutes(10),
         debug_c_library(),
         release_build(),
-        crate_tests::server_tests(),
+        crate_tests::slow_tests(),
         crate_tests::doc_tests(),
         crate_tests::kerberos_tests().needs(&[&GSSAPI]),
         Step::tests("harness", libtest::HARNESS)

@@ -1,17 +1,19 @@
 //! The steps for the tests outside `compat-tests`, which need neither Java nor root. They are
-//! divided between plain `cargo xtask test` and the rest of CI, so that each test runs once.
+//! divided between plain `cargo xtask test` and the rest of CI.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::black_box;
-use super::step::Step;
+use super::step::{Step, Tests};
 use crate::clients::workspace;
 use crate::process::{cargo, output};
 
 /// The integration tests that the quick part leaves out, because they wait for real servers.
-const SLOW: [&str; 3] = ["against_echo", "binary", "server"];
+const SLOW: [&str; 3] = ["against_echo", "binary", "peers"];
+/// The tools whose unit tests the quick part leaves out, because they take long to compile.
+const LARGE_TOOLS: [&str; 2] = ["--exclude=oxkeeper-bench", "--exclude=oxkeeper-sim"];
 
 /// The simulator's integration test.
 const SIMULATOR: &str = "sim";
@@ -24,11 +26,20 @@ pub(super) fn unit_tests() -> Step {
     names.retain(|name| name != SIMULATOR && !SLOW.contains(&name.as_str()));
 
     let options: Vec<String> = names.iter().map(|name| format!("--test={name}")).collect();
-    cargo_test("unit tests").args(&["--lib", "--bins"]).args(&options)
+    cargo_test("unit tests").args(&LARGE_TOOLS).args(&["--lib", "--bins"]).args(&options)
 }
 
-pub(super) fn server_tests() -> Step {
-    cargo_test("server tests").args(&SLOW.map(|name| format!("--test={name}")))
+/// Compiles the unit tests, so that other steps can run beside them without being starved.
+pub(super) fn unit_test_build() -> Step {
+    let step = unit_tests().named("unit test build").args(&["--no-run"]).build();
+    Step { tests: Tests::Unchecked, ..step }
+}
+
+/// Runs what [`unit_tests`] leaves out. Selecting only the tools would change the features, so it
+/// also repeats the other tests in the sources, which take seconds.
+pub(super) fn slow_tests() -> Step {
+    let options = SLOW.map(|name| format!("--test={name}"));
+    cargo_test("slow crate tests").args(&["--lib", "--bins"]).args(&options)
 }
 
 pub(super) fn doc_tests() -> Step {
@@ -79,7 +90,7 @@ mod tests {
     #[test]
     fn each_integration_test_is_in_exactly_one_step() {
         let mut selected = vec![SIMULATOR.to_owned()];
-        for argument in [unit_tests().command, server_tests().command].concat() {
+        for argument in [unit_tests().command, slow_tests().command].concat() {
             let name = argument.to_str().unwrap().strip_prefix("--test=");
             selected.extend(name.map(str::to_owned));
         }

@@ -3,7 +3,7 @@
 
 use super::black_box;
 use super::checks::DEBUG_C_LIBRARY;
-use super::step::{Step, Tests};
+use super::step::{Lane, Step, Tests};
 use crate::prerequisites::{
     APACHE_C_LIBRARY, C_COMPILER, JAVA_CLIENT, JDK, PORCUPINE, Prerequisite,
 };
@@ -43,8 +43,12 @@ pub(super) fn steps() -> Vec<Step> {
     [steps_of(QUICK), steps_of(REMAINING)].concat()
 }
 
+/// The clients mostly wait, so they run beside the unit tests.
 pub(super) fn quick_steps() -> Vec<Step> {
-    steps_of(QUICK).into_iter().map(black_box::with_debug_server).collect()
+    let steps = steps_of(QUICK).into_iter().map(black_box::with_debug_server);
+    steps
+        .map(|it| if it.name.starts_with("clients") { it.lane(Lane::IoBound) } else { it })
+        .collect()
 }
 
 pub(super) fn remaining_steps() -> Vec<Step> {
