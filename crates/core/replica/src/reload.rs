@@ -18,6 +18,7 @@ pub use crate::wire::handoff::{
 
 use crate::core::Core;
 use crate::execution::apply::{Commit, Outcome, apply};
+use crate::execution::hidden_events::{ExportedAcls, ImportedAcls};
 use crate::execution::inbox::FrontShared;
 use crate::front::Front;
 use crate::wire::request::{ConnId, Now};
@@ -86,9 +87,11 @@ pub fn export_connections(
 /// The second half of [`export`]: adds the watches of the exported connections to `state`. This can
 /// take long if there are many watches. `ids` is the list that [`export_connections`] returned.
 pub fn export_watches(fronts: &[&Front], ids: &[ConnId], state: &mut State) {
+    let mut acls = ExportedAcls::default();
     for (number, front) in (0..).zip(fronts) {
         let all = ids.iter().copied().zip(&mut state.connections);
-        front.export_watches(all.filter(|(id, _)| id.front == number), &mut state.paths);
+        let own = all.filter(|(id, _)| id.front == number);
+        front.export_watches(own, &mut state.paths, &mut acls);
     }
 }
 
@@ -113,6 +116,7 @@ pub fn adopt(
         front.import_state(now, service, &state.bans);
     }
 
+    let mut acls = ImportedAcls::default();
     let adopt_one = |(index, connection): (usize, &Connection)| {
         let has_session = connection.session != SessionId::NONE;
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
@@ -120,7 +124,8 @@ pub fn adopt(
         }
         // The new process may have a different number of fronts, so distribute the connections
         // round-robin.
-        let id = fronts[index % fronts.len()].adopt(now, tree, connection, &state.paths)?;
+        let front = &mut fronts[index % fronts.len()];
+        let id = front.adopt(now, tree, connection, &state.paths, &mut acls)?;
         if has_session {
             debug_assert_eq!(tree.last_zxid(), state.last.zxid, "resume-needs-same-tree");
             core.adopt(state, id, connection);

@@ -11,6 +11,7 @@ use oxkeeper_auth::{Identity, PermissionCache, Schemes};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{AclEntry, AclList, EventType, perms};
 use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
 
 /// The limit on the memory of one connection's events. Further ones are dropped.
 const MAX_BYTES: usize = 4 << 20;
@@ -92,66 +93,80 @@ impl HiddenEvents {
     }
 }
 
+/// The ACLs that a reload has exported, by address, each with the index of its first text. Many
+/// connections may share an ACL of a megabyte, which must not be copied for each.
+pub(crate) type ExportedAcls = HashMap<*const AclEntry, u32>;
+/// The ACLs that a reload has imported, by the index of their first text and their length.
+pub(crate) type ImportedAcls = HashMap<(u64, u64), AclList>;
+
 /// The encoding for a reload, as numbers in which a text is its index in [`Paths`]:
-/// `fired_allowance`, `is_incomplete`, the count of events, and then for each event whether it is a
-/// fired one, its kind, its path and the number of its ACL. The entries of an ACL follow its first
-/// use.
+/// `fired_allowance` and `is_incomplete`, and then five for each event: whether it is a fired one,
+/// its kind, its path, and the first text and the length of its ACL. An ACL has three texts for
+/// each entry: permissions, scheme and id.
 impl HiddenEvents {
-    pub(crate) fn export(&self, texts: &mut Paths, out: &mut Vec<u64>) {
-        let count = self.events.len() + self.fired.len();
-        out.extend([self.fired_allowance as u64, self.is_incomplete.into(), count as u64]);
+    pub(crate) fn export(&self, texts: &mut Paths, acls: &mut ExportedAcls, out: &mut Vec<u64>) {
+        out.extend([self.fired_allowance as u64, self.is_incomplete.into()]);
 
-        let missed = self.events.iter().map(|((path, _), (kind, acl))| (false, kind, path, acl));
-        let fired = self.fired.iter().map(|(kind, path, acl)| (true, kind, path, acl));
-        let mut acl_numbers = HashMap::default();
+        let missed = self.events.iter().map(|((path, _), (kind, acl))| (0, kind, path, acl));
+        let fired = self.fired.iter().map(|(kind, path, acl)| (1, kind, path, acl));
         for (is_fired, kind, path, acl) in missed.chain(fired) {
-            let next_number = acl_numbers.len() as u64;
-            let number = *acl_numbers.entry(acl.as_ptr()).or_insert(next_number);
-            out.extend([is_fired.into(), *kind as u64, texts.push(path).into(), number]);
-
-            if number == next_number {
-                out.push(acl.len() as u64);
-                for AclEntry { perms, scheme, id } in acl.iter() {
-                    out.extend([*perms as u64, texts.push(scheme).into(), texts.push(id).into()]);
-                }
-            }
+            let first = *acls.entry(acl.as_ptr()).or_insert_with(|| export_acl(acl, texts));
+            let path = texts.push(path);
+            out.extend([is_fired, *kind as u64, path.into(), first.into(), acl.len() as u64]);
         }
     }
 
     /// Returns `None` if the numbers are missing or malformed.
-    pub(crate) fn import(texts: &Paths, numbers: &[u64]) -> Option<Self> {
-        let mut numbers = numbers.iter().copied();
-        let text = |index: u64| (index < texts.count().into()).then(|| texts.get(index as u32));
-        let fired_allowance = numbers.next()? as usize;
-        let is_incomplete = numbers.next()? != 0;
-        let mut events = Self { fired_allowance, is_incomplete, ..Self::default() };
+    pub(crate) fn import(texts: &Paths, acls: &mut ImportedAcls, numbers: &[u64]) -> Option<Self> {
+        let (&[allowance, is_incomplete], numbers) = numbers.split_first_chunk()?;
+        let mut events = Self {
+            fired_allowance: allowance as usize,
+            is_incomplete: is_incomplete != 0,
+            ..Self::default()
+        };
 
-        let mut acls: Vec<AclList> = Vec::new();
-        for _ in 0..numbers.next()? {
-            let is_fired = numbers.next()? != 0;
-            let kind = frame::event_type(numbers.next()? as i32)?;
-            let path = text(numbers.next()?)?;
-            let number = numbers.next()? as usize;
+        for &[is_fired, kind, path, first, length] in numbers.as_chunks().0 {
+            let kind = frame::event_type(kind as i32)?;
+            let path = text_at(texts, path)?;
+            let acl = match acls.entry((first, length)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(import_acl(texts, first, length)?),
+            };
 
-            if number == acls.len() {
-                let entries = (0..numbers.next()?).map(|_| {
-                    Some(AclEntry {
-                        perms: numbers.next()? as i32,
-                        scheme: text(numbers.next()?)?.into(),
-                        id: text(numbers.next()?)?.into(),
-                    })
-                });
-                acls.push(entries.collect::<Option<_>>()?);
-            }
-
-            if is_fired {
-                events.push_fired(kind, path, acls.get(number)?);
+            if is_fired != 0 {
+                events.push_fired(kind, path, acl);
             } else {
-                events.add(kind, path, acls.get(number)?);
+                events.add(kind, path, acl);
             }
         }
         Some(events)
     }
+}
+
+/// Returns the index of the first text.
+fn export_acl(acl: &AclList, texts: &mut Paths) -> u32 {
+    let first = texts.count();
+    for AclEntry { perms, scheme, id } in acl.iter() {
+        texts.push(&perms.to_string());
+        texts.push(scheme);
+        texts.push(id);
+    }
+    first
+}
+
+fn import_acl(texts: &Paths, first: u64, length: u64) -> Option<AclList> {
+    let entry = |index: u64| {
+        Some(AclEntry {
+            perms: text_at(texts, index)?.parse().ok()?,
+            scheme: text_at(texts, index + 1)?.into(),
+            id: text_at(texts, index + 2)?.into(),
+        })
+    };
+    (0..length).map(|number| entry(first + 3 * number)).collect()
+}
+
+fn text_at(texts: &Paths, index: u64) -> Option<&str> {
+    (index < texts.count().into()).then(|| texts.get(index as u32))
 }
 
 #[cfg(test)]
@@ -169,15 +184,25 @@ mod tests {
         events.add(EventType::NodeCreated, "/b", &second);
         events.push_fired(EventType::NodeDeleted, "/c", &first);
 
-        let (mut texts, mut numbers) = (Paths::default(), Vec::new());
-        events.export(&mut texts, &mut numbers);
-        let imported = HiddenEvents::import(&texts, &numbers).unwrap();
-        assert_eq!(format!("{imported:?}"), format!("{events:?}"));
+        // Two connections have these events.
+        let mut texts = Paths::default();
+        let mut exported_acls = ExportedAcls::default();
+        let exported = [(); 2].map(|()| {
+            let mut numbers = Vec::new();
+            events.export(&mut texts, &mut exported_acls, &mut numbers);
+            numbers
+        });
+        assert_eq!(texts.count(), 2 * 3 + 3 * 3, "six paths, and three entries once");
 
-        for length in 0..numbers.len() {
-            assert!(HiddenEvents::import(&texts, &numbers[..length]).is_none());
-        }
-        assert!(HiddenEvents::import(&Paths::default(), &numbers).is_none());
+        let mut acls = ImportedAcls::default();
+        let imported = exported.each_ref().map(|it| HiddenEvents::import(&texts, &mut acls, it));
+        let [one, other] = imported.map(Option::unwrap);
+        assert_eq!(format!("{one:?}"), format!("{events:?}"));
+        assert_eq!(format!("{other:?}"), format!("{events:?}"));
+        assert_eq!(one.fired[0].2.as_ptr(), other.fired[0].2.as_ptr());
+
+        assert!(HiddenEvents::import(&texts, &mut acls, &[]).is_none());
+        assert!(HiddenEvents::import(&Paths::default(), &mut acls, &exported[0]).is_none());
     }
 
     #[test]

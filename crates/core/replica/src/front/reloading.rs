@@ -7,7 +7,7 @@
 
 use super::{Connection, ConnectionOutputs, ConnectionStats, Front, LENGTH_BYTES, Latency, Stage};
 use crate::core::{Core, Input};
-use crate::execution::hidden_events::HiddenEvents;
+use crate::execution::hidden_events::{ExportedAcls, HiddenEvents, ImportedAcls};
 use crate::execution::inbox::Service;
 use crate::wire::frame;
 use crate::wire::handoff::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
@@ -90,6 +90,7 @@ impl Front {
         &self,
         connections: impl Iterator<Item = (ConnId, &'a mut handoff::Connection)>,
         paths: &mut Paths,
+        acls: &mut ExportedAcls,
     ) {
         let watches = self.shared.watches();
         // For each path number in the watch table, its index in `paths`.
@@ -103,7 +104,7 @@ impl Front {
             connection.watches.shrink_to_fit();
 
             if let Some(events) = &self.connections[id.slot as usize].hidden_events {
-                events.export(paths, &mut connection.statistics);
+                events.export(paths, acls, &mut connection.statistics);
             }
         }
     }
@@ -231,6 +232,7 @@ impl Front {
         tree: &Tree,
         exported: &handoff::Connection,
         paths: &Paths,
+        acls: &mut ImportedAcls,
     ) -> Option<ConnId> {
         let features = Features(u8::try_from(exported.keeper_features).ok()?);
         let identities = Arc::new(exported.identities.clone());
@@ -268,7 +270,7 @@ impl Front {
         // A release that omits the flag may have inherited the connection from one that has it.
         connection.has_secret_password = exported.statistics.get(SECRET_PASSWORD_INDEX) != Some(&0);
         let hidden_events = exported.statistics.get(HIDDEN_EVENTS_INDEX..).unwrap_or_default();
-        connection.hidden_events = HiddenEvents::import(paths, hidden_events).map(Box::new);
+        connection.hidden_events = HiddenEvents::import(paths, acls, hidden_events).map(Box::new);
 
         self.flow.adopt(now.mono_ms, slot, queued_reads);
         if exported.is_sasl_finished {
