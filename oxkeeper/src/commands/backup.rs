@@ -47,6 +47,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     // A continuous backup may begin before the server's first write.
     if !matches.contains_id("config") && !matches.contains_id("log-dir") {
         run.backup.check_source_has_log()?;
+        run.backup.check_source_is_data_directory()?;
     }
     let outcome = run.once();
 

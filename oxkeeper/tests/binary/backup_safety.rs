@@ -96,6 +96,15 @@ fn backup_once_needs_a_log_unless_it_knows_the_log_directory() {
 }
 
 #[test]
+fn backup_once_refuses_a_log_directory_as_the_source_of_an_existing_backup() {
+    let sandbox = Sandbox::new();
+    write_data(&sandbox, "data", "dataLogDir=logs");
+    sandbox.expect("backup --from data --log-dir logs --to backup --once", 0, "2 transactions");
+
+    sandbox.expect("backup --from logs --to backup --once", 2, "but no snapshot");
+}
+
+#[test]
 fn backup_refuses_a_servers_directory_and_adopts_a_copied_backup() {
     let sandbox = Sandbox::new();
     write_data(&sandbox, "source", "");

@@ -335,6 +335,28 @@ impl Backup {
         )))
     }
 
+    /// Checks that the source is not a `dataLogDir`, from which an existing backup would get no
+    /// further snapshot. A ZooKeeper 3.4 server may have only logs, but then so has its backup.
+    ///
+    /// # Errors
+    /// The source looks like a `dataLogDir`, or cannot be read.
+    pub fn check_source_is_data_directory(&self) -> Result<(), Failure> {
+        let source = files_of(&self.source)?;
+        let has_epochs = [names::CURRENT_EPOCH, names::EPOCH_RECORD]
+            .iter()
+            .any(|name| self.source.snapshots().join(name).exists());
+        let has_only_logs = !source.logs.is_empty() && source.snapshots.is_empty() && !has_epochs;
+        if !has_only_logs || self.files()?.snapshots.is_empty() {
+            return Ok(());
+        }
+
+        Err(Failure::usage(format!(
+            "{} has transaction logs, but no snapshot. Use --config, or pass the server's dataDir \
+             with --from and its dataLogDir with --log-dir, even if that is the same directory",
+            self.source.snapshots().display()
+        )))
+    }
+
     /// Checks that a ZooKeeper server's logs are in the configured directory. A new server has no
     /// logs to check, and its configuration can change while the backup runs.
     fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
