@@ -224,7 +224,9 @@ fn unreachable_quorum_port_is_reported() {
 #[test]
 fn duplicate_server_id_is_reported() {
     let mut network = Network::new(4);
-    let ensemble = Ensemble::at("health: same number", &plan_with(1), network.site());
+    // The test reads the console from another address.
+    let plan = plan_with(1).line("oxkeeper.console.enabled", "true");
+    let ensemble = Ensemble::at("health: same number", &plan, network.site());
     let mut cluster = MonitoredEnsemble::unstarted(ensemble);
     cluster.start(&[0, 1]);
     cluster.start(&[2]);
@@ -245,7 +247,8 @@ fn duplicate_server_id_is_reported() {
     );
     cluster.servers[1].expect("the leader says why", &[(Log, "correct the myid file")], || {});
 
-    cluster.servers[1].expect("the member is back", &[(Hlth, "duplicate-id")], || network.heal());
+    network.heal();
+    cluster.servers[1].expect("the member is back", &[(Hlth, "duplicate-id")], || {});
     cluster.servers[3].expect("it still says why", &[(Hlth, "link-refused:2")], || {});
 
     cluster.stop(&[3]);
