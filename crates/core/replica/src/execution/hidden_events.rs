@@ -119,13 +119,14 @@ impl HiddenEvents {
     /// Returns `None` if the numbers are missing or malformed.
     pub(crate) fn import(texts: &Paths, acls: &mut ImportedAcls, numbers: &[u64]) -> Option<Self> {
         let (&[allowance, is_incomplete], numbers) = numbers.split_first_chunk()?;
+        let (records, []) = numbers.as_chunks() else { return None };
         let mut events = Self {
             fired_allowance: allowance as usize,
             is_incomplete: is_incomplete != 0,
             ..Self::default()
         };
 
-        for &[is_fired, kind, path, first, length] in numbers.as_chunks().0 {
+        for &[is_fired, kind, path, first, length] in records {
             let kind = frame::event_type(kind as i32)?;
             let path = text_at(texts, path)?;
             let acl = match acls.entry((first, length)) {
@@ -202,6 +203,7 @@ mod tests {
         assert_eq!(one.fired[0].2.as_ptr(), other.fired[0].2.as_ptr());
 
         assert!(HiddenEvents::import(&texts, &mut acls, &[]).is_none());
+        assert!(HiddenEvents::import(&texts, &mut acls, &exported[0][..6]).is_none());
         assert!(HiddenEvents::import(&Paths::default(), &mut acls, &exported[0]).is_none());
     }
 
