@@ -45,11 +45,12 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     }
 
     // A continuous backup may begin before the server's first write.
-    if !matches.contains_id("config") && !matches.contains_id("log-dir") {
-        run.backup.check_source_has_log()?;
-        run.backup.check_source_is_data_directory()?;
-    }
-    let outcome = run.once();
+    let checked = if matches.contains_id("config") || matches.contains_id("log-dir") {
+        Ok(())
+    } else {
+        run.backup.check_source_has_log().and_then(|()| run.backup.check_source_is_data_directory())
+    };
+    let outcome = checked.and_then(|()| run.once());
 
     // No other failure may hide a loss of data.
     if let Err(loss) = loss::check(target) {

@@ -351,8 +351,9 @@ impl Backup {
         }
 
         Err(Failure::usage(format!(
-            "{} has transaction logs, but no snapshot. Use --config, or pass the server's dataDir \
-             with --from and its dataLogDir with --log-dir, even if that is the same directory",
+            "{} has transaction logs, but no snapshot: it is a dataLogDir, or the server has lost \
+             its snapshots. Use --config, or pass the server's dataDir with --from and its \
+             dataLogDir with --log-dir, even if that is the same directory",
             self.source.snapshots().display()
         )))
     }
