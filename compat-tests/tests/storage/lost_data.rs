@@ -396,7 +396,7 @@ fn orphaned_ephemerals_do_not_hide_a_digest_mismatch() {
     }
 }
 
-/// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.
+/// Follows "Gap in the log" in the upgrade notes. The member without a gap lacks acknowledged writes.
 #[test]
 fn the_runbook_recovers_two_members_with_a_log_gap() {
     let mut ensemble = three_members("gaps in two logs", server_under_test());

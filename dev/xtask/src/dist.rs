@@ -24,7 +24,7 @@ pub(crate) use image::digest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Default of `SOURCE_DATE_EPOCH`: the date of this version's release.
-const RELEASED_EPOCH_SECONDS: u64 = 1_799_107_200;
+const RELEASED_EPOCH_SECONDS: u64 = 1_799_452_800;
 /// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
 /// Hat.
 pub(crate) const ZOOKEEPER_VERSION: &str = "3.9.7";

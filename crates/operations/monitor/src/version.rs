@@ -14,8 +14,8 @@ use oxkeeper_java_text::CivilDateTime;
 pub const ZOOKEEPER: &str = "3.9.7";
 /// This server's own version, as in `Cargo.toml`.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
-/// The build date if `SOURCE_DATE_EPOCH` is not set: 2027-01-05 00:00 UTC.
-const RELEASED_EPOCH_SECONDS: i64 = 1_799_107_200;
+/// The build date if `SOURCE_DATE_EPOCH` is not set: 2027-01-09 00:00 UTC.
+const RELEASED_EPOCH_SECONDS: i64 = 1_799_452_800;
 
 /// Returns `3.9.7-<revision>, built on <date>`, as ZooKeeper's `Version` does.
 pub fn full() -> String {
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn version_string_has_the_zookeeper_format() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
-        let default_version = format!("3.9.7-oxkeeper-{OXKEEPER}, built on 2027-01-05 00:00 UTC");
+        let default_version = format!("3.9.7-oxkeeper-{OXKEEPER}, built on 2027-01-09 00:00 UTC");
         for (revision, built, expected) in [
             // The form of ZooKeeper's own text.
             (

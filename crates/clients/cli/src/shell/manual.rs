@@ -5,6 +5,21 @@ use crate::commands::{self, Command};
 use crate::shell::invocation;
 use oxkeeper_java_text::commons_cli::CliOption;
 
+/// The mistakes that Java's zkCli ignores, and this shell refuses.
+const REFUSALS: &str = "\
+A command that changes a znode, a watch or a session sends nothing, and fails with exit code 1, on:
+- surplus operands, as in `deleteall /a /b` or `set /text hello world`
+- an option with two different values, or several watch types in `removewatches`
+- an ACL with a malformed entry or an unknown permission
+- an input line that is not UTF-8, or in which a word begins with an unclosed quote
+
+Such commands are also refused if an option before the command is unknown or lacks its value. A single
+command then exits with 2. JVM flags are accepted, and `addauth`, watches and `export` to standard output
+still run.
+
+A piped script continues after a refusal, but names the skipped lines at the end and exits with 1.
+Otherwise it exits with the code of its last command. `#` starts no comment, and `>` no redirection.";
+
 /// An option or a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -95,7 +110,7 @@ pub(crate) fn requested_help(tokens: &[String], wants_help: bool) -> Option<Stri
 /// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
 fn full_usage() -> String {
     format!(
-        "{}\n\n{}\n\n{}",
+        "{}\n\n{}\n\n{}\n\n{REFUSALS}",
         commands::java_usage(),
         commands::extension_usage(),
         invocation::OPTIONS
@@ -113,7 +128,7 @@ fn overview() -> String {
         text += &format!("\t{:width$}  {}\n", command.name, command.about);
     }
     text += "`help` lists the arguments of all commands, and `help COMMAND` explains one.\n\n";
-    text + invocation::OPTIONS
+    format!("{text}{}\n\n{REFUSALS}", invocation::OPTIONS)
 }
 
 /// Returns the options before the command.

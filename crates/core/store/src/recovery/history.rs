@@ -107,11 +107,10 @@ impl Tail {
 
 const CORRUPT_LOG: &str = "The transaction log is corrupt: ";
 const REMEDY_LOG: &str = "Ensemble member: run `oxkeeper discard --config ZOO_CFG`, and restart \
-                  the server so that it syncs from the leader. \
-                  Standalone: restore a backup or, if you accept losing their \
-                          transactions, move this log and all later ones away. If this \
-                          follows a shutdown on a full disk, see \"Gap in the log\" in the \
-                          runbook corrupt-data.md first.";
+                          the server so that it syncs from the leader. Standalone: restore a \
+                          backup or, if you accept losing their transactions, move this log and \
+                          all later ones away. If this follows a shutdown on a full disk, see \
+                          \"Gap in the log\" in upgrade-notes.md first.";
 
 /// Validates the logs that follow a snapshot at `base`. `logs` must be in order: the last log that
 /// begins at or before the snapshot, and all later ones. Reads each log once, in bounded memory.
