@@ -46,8 +46,8 @@ oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow 
   --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
   --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)
 oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and the previous release, and writes README.md,
-                        docs/performance.md and dev/bench/samples.tsv; parts: memory, restart, ensemble, tls, fsync,
-                        failover, large-tree
+                        docs/performance.md, docs/internals/benchmarks.md and dev/bench/samples.tsv; parts: memory,
+                        restart, ensemble, tls, fsync, failover, large-tree
   --zookeeper VERSION   (default 3.10.0)
   --results DIR         keeps the samples of each part (default target/bench/release)
   --quick               a short trial that writes to DIR/quick only

@@ -93,7 +93,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         results.push("quick");
         output.clone_from(&results);
     }
-    for directory in [&results, &output.join("docs"), &output.join("dev/bench")] {
+    for directory in [&results, &output.join("docs/internals"), &output.join("dev/bench")] {
         fs::create_dir_all(directory).map_err(at(directory))?;
     }
 

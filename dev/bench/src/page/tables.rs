@@ -1,5 +1,5 @@
-//! Selects the figures for each marked section of the README and the performance page. The text
-//! around the markers is edited in the pages themselves.
+//! Selects the figures for each marked section of the README, the performance page and the
+//! benchmarks page. The text around the markers is edited in the pages themselves.
 
 use super::idle::{IDLE, IDLE_SESSIONS};
 use super::large_tree::LARGE_TREE;
@@ -17,9 +17,17 @@ use crate::report::{
 type Section = (&'static str, String);
 
 /// Returns the path of each page below the workspace, and its sections.
-pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
-    [("README.md", readme(samples)), ("docs/performance.md", performance(samples))]
+pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 3] {
+    [
+        ("README.md", readme(samples)),
+        ("docs/performance.md", performance(samples)),
+        ("docs/internals/benchmarks.md", benchmarks(samples)),
+    ]
 }
+
+/// The column that has, in each row, the best of the `CONFIGURATIONS`.
+const BEST: &str = "Best ZooKeeper";
+const CONFIGURATIONS: [&str; 3] = [ZOOKEEPER, TUNED_NIO, TUNED_NETTY];
 
 /// The README's rows: their labels, workloads and metrics.
 const HEADLINES: [(&str, &str, Metric); 6] = [
@@ -37,7 +45,7 @@ fn best_zookeeper(samples: &Samples, metric: Metric) -> &'static str {
         let figure = median(&samples.values(server, metric.title()));
         if metric == Metric::PerSecond { -figure } else { figure }
     };
-    let measured = [ZOOKEEPER, TUNED_NIO, TUNED_NETTY].into_iter().filter(|it| !cost(it).is_nan());
+    let measured = CONFIGURATIONS.into_iter().filter(|it| !cost(it).is_nan());
     measured.min_by(|one, other| cost(one).total_cmp(&cost(other))).unwrap_or(ZOOKEEPER)
 }
 
@@ -46,10 +54,13 @@ fn readme(samples: &Samples) -> Vec<Section> {
 
     let rows = HEADLINES.map(|(label, workload, metric)| {
         let samples = samples.of_workload(workload);
-        let [zookeeper, oxkeeper] = [best_zookeeper(&samples, metric), OXKEEPER]
-            .map(|server| samples.values(server, metric.title()));
+        let best = best_zookeeper(&samples, metric);
+        let settings = if best == ZOOKEEPER { "defaults" } else { "tuned" };
+        let [zookeeper, oxkeeper] =
+            [best, OXKEEPER].map(|server| samples.values(server, metric.title()));
         let factor = factor(as_printed(median(&zookeeper)), as_printed(median(&oxkeeper)), metric);
-        (label, vec![layout.cell(&zookeeper), layout.cell(&oxkeeper), factor])
+        let zookeeper = format!("{} ({settings})", layout.cell(&zookeeper));
+        (label, vec![zookeeper, layout.cell(&oxkeeper), factor])
     });
     vec![
         ("ensemble", table("", &[ZOOKEEPER, OXKEEPER, "Oxkeeper is"], rows)),
@@ -64,10 +75,8 @@ fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
     let is_lower_better = metric != Metric::PerSecond;
     let word = if is_lower == is_lower_better { "better" } else { "worse" };
 
-    if factor.is_nan() {
+    if !factor.is_finite() {
         "-".to_owned()
-    } else if oxkeeper == 0.0 {
-        format!("{word} by {}", number(zookeeper))
     } else if factor < 1.05 {
         "the same".to_owned()
     } else {
@@ -79,46 +88,65 @@ fn factor(zookeeper: f64, oxkeeper: f64, metric: Metric) -> String {
 fn performance(samples: &Samples) -> Vec<Section> {
     let repeated = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
     let single = Layout { rounds: 1, ..repeated };
-    let tuned = Layout { servers: &[ZOOKEEPER, TUNED_NIO, TUNED_NETTY, OXKEEPER], ..repeated };
-    let with_echo = Layout { servers: &[tuned.servers, &[ECHO]].concat(), ..repeated };
+    let best = Layout { servers: &[BEST, OXKEEPER], ..repeated };
+    let with_echo = Layout { servers: &[BEST, OXKEEPER, ECHO], ..repeated };
 
-    let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
-    let rates = [small.map(|load| load.title).as_slice(), &[LARGE_READS.title]].concat();
-    let cpu = [SYNC_READS, DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES];
-    let cpu = cpu.map(|load| load.title);
-    let large_writes = [MEDIUM_WRITES.title, LARGE_WRITES.title];
-    let one_client = [ONE_CLIENT.title, FSYNC_CLIENT.title];
-    let paced = [PACED_READS.title, PACED_WRITES.title];
     let memory = [EMPTY, SMALL_ZNODES, SERVING, REJOINING, REWRITTEN];
     let failovers = [CRASH, HANG];
     let restarts = [RESTART, RELOAD, RECOVERY];
 
     let conditions = distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n");
-    vec![
+    let mut sections = tuned_loads(&best, &with_echo);
+    sections.extend([
         ("conditions", conditions),
-        ("tuning", tuning()),
-        ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &rates)),
-        ("latency", tuned.table("Median write latency, µs", Metric::P50Us, &one_client)),
-        ("tail-latency", with_echo.table("99th percentile, µs", Metric::P99Us, &paced)),
-        ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &cpu)),
-        ("device", tuned.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
-        ("large-tree", large_tree(samples)),
-        ("idle", tuned.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE, IDLE_SESSIONS])),
         ("memory", single.table("Resident MB", Metric::Megabytes, &memory)),
         ("failover", repeated.table("Longest write, ms", Metric::Milliseconds, &failovers)),
         ("disconnects", repeated.table("Disconnected sessions", Metric::Disconnected, &failovers)),
         ("restart", single.table("Milliseconds", Metric::Milliseconds, &restarts)),
+    ]);
+    sections
+}
+
+fn benchmarks(samples: &Samples) -> Vec<Section> {
+    let each = Layout { samples, servers: &CONFIGURATIONS, rounds: ROUNDS };
+    let best = Layout { servers: &[BEST, OXKEEPER], ..each };
+    let tables: Vec<_> = tuned_loads(&each, &each).into_iter().map(|(_, table)| table).collect();
+    let large_writes = [MEDIUM_WRITES.title, LARGE_WRITES.title];
+    vec![
+        ("tuning", tuning()),
+        ("configurations", tables.join("\n\n")),
+        ("device", best.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
     ]
 }
 
-fn large_tree(samples: &Samples) -> String {
-    let layout = Layout { samples, servers: &[ZOOKEEPER, TUNED_NIO, OXKEEPER], rounds: 1 };
+/// Returns the tables of the loads that also run on a tuned ZooKeeper. `with_echo` is the layout
+/// of those that the echo server takes part in.
+fn tuned_loads(layout: &Layout<'_>, with_echo: &Layout<'_>) -> Vec<Section> {
+    let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
+    let rates = [small.map(|load| load.title).as_slice(), &[LARGE_READS.title]].concat();
+    let cpu = [SYNC_READS, DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES];
+    let cpu = cpu.map(|load| load.title);
+    let one_client = [ONE_CLIENT.title, FSYNC_CLIENT.title];
+    let paced = [PACED_READS.title, PACED_WRITES.title];
+
+    vec![
+        ("throughput", with_echo.table("Operations/s", Metric::PerSecond, &rates)),
+        ("latency", layout.table("Median write latency, µs", Metric::P50Us, &one_client)),
+        ("tail-latency", with_echo.table("99th percentile, µs", Metric::P99Us, &paced)),
+        ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &cpu)),
+        ("large-tree", large_tree(&Layout { rounds: 1, ..*layout })),
+        ("idle", layout.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE, IDLE_SESSIONS])),
+    ]
+}
+
+fn large_tree(layout: &Layout<'_>) -> String {
     let rows = [
         ("Writes/s", Metric::PerSecond),
         ("CPU per write, µs", Metric::ServerCpuUs),
         ("Device kB per write", Metric::DeviceKilobytes),
     ];
-    table("", &layout.columns(), rows.map(|(label, it)| (label, layout.row(LARGE_TREE, it))))
+    let rows = rows.map(|(label, metric)| (label, layout.row(LARGE_TREE, metric)));
+    table("Large tree", &layout.columns(), rows)
 }
 
 fn tuning() -> String {
@@ -126,7 +154,8 @@ fn tuning() -> String {
     format!("```text\n{}\n{nio}  # NIO only\n{netty}  # Netty only\n```", TUNED_FLAGS.join("\n"))
 }
 
-/// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper's best.
+/// Tables with a column of medians for each server. If Oxkeeper is among them, the last column is
+/// its ratio to ZooKeeper's best.
 struct Layout<'a> {
     samples: &'a Samples,
     servers: &'a [&'a str],
@@ -141,23 +170,28 @@ impl Layout<'_> {
     }
 
     fn columns(&self) -> Vec<&str> {
-        let is_tuned = self.servers.contains(&TUNED_NIO);
-        let ratio = if is_tuned { "Oxkeeper ÷ best ZooKeeper" } else { "Oxkeeper ÷ ZooKeeper" };
-        [self.servers, &[ratio]].concat()
+        let mut columns = self.servers.to_vec();
+        if self.servers.contains(&OXKEEPER) {
+            columns.push("Oxkeeper ÷ ZooKeeper");
+        }
+        columns
     }
 
     /// The ratio is the quotient of the printed medians, so that a reader can check it. Its range
     /// comes from the single rounds, which are rounded in the same way.
     fn row(&self, workload: &str, metric: Metric) -> Vec<String> {
         let samples = self.samples.of_workload(workload).map_values(as_printed);
-        let values = |server| samples.values(server, metric.title());
+        let best = best_zookeeper(&samples, metric);
+        let values =
+            |server| samples.values(if server == BEST { best } else { server }, metric.title());
         let mut cells: Vec<_> = self.servers.iter().map(|it| self.cell(&values(it))).collect();
 
-        let printed = |server| as_printed(median(&values(server)));
-        let best = best_zookeeper(&samples, metric);
-        let ratio = printed(OXKEEPER) / printed(best);
-        let rounds = samples.ratios(OXKEEPER, best, metric.title());
-        cells.push(append_range(ratio, &rounds, significant));
+        if self.servers.contains(&OXKEEPER) {
+            let printed = |server| as_printed(median(&values(server)));
+            let ratio = printed(OXKEEPER) / printed(best);
+            let rounds = samples.ratios(OXKEEPER, best, metric.title());
+            cells.push(append_range(ratio, &rounds, significant));
+        }
         cells
     }
 
@@ -192,14 +226,11 @@ mod tests {
         fs::write(&file, "sample\tload\tserver\tms=").unwrap();
         assert!(samples.load(file.path()).is_err());
 
-        let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
-        assert!(
-            page.contains("writes | 20 (n=3) | - | - | 100 (n=3) | - | 5 (3 to 10) |"),
-            "{page}"
-        );
+        let [readme, page, _] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
+        assert!(page.contains("writes | 20 (n=3) | 100 (n=3) | - | 5 (3 to 10) |"), "{page}");
         assert!(page.contains("(SIGKILL) | - | 7 (n=1) | - |"), "{page}");
         assert!(page.contains("on ZooKeeper failed: no leader"), "{page}");
-        assert!(readme.contains("crashes (`syncLimit=5`), ms | - | 7 (n=1) | - |"), "{readme}");
+        assert!(readme.contains("ms | - (defaults) | 7 (n=1) | - |"), "{readme}");
     }
 
     #[test]
@@ -220,13 +251,18 @@ mod tests {
         }
         samples.record(SYNC_READS.title, ECHO, Ok(vec![(Metric::PerSecond, 90.0)]));
 
-        let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
-        for row in ["| 40 | 80 | 2.0× better", "| 50 | 25 | 2.0× worse", "| 3 | 9 | 3.0× worse"]
-        {
+        let [readme, page, benchmarks] =
+            pages(&samples).map(|(_, sections)| format!("{sections:?}"));
+        for row in [
+            "| 40 (tuned) | 80 | 2.0× better",
+            "| 50 (defaults) | 25 | 2.0× worse",
+            "| 3 (tuned) | 9 | 3.0× worse",
+        ] {
             assert!(readme.contains(row), "{row}: {readme}");
         }
-        assert!(page.contains("reads | 10 | 40 | 20 | 80 | 90 (n=1) | 2 |"), "{page}");
-        assert!(page.contains("sessions | 6 | 4 | 3 | 9 | 3 |"), "{page}");
+        assert!(page.contains("reads | 40 | 80 | 90 (n=1) | 2 |"), "{page}");
+        assert!(page.contains("sessions | 3 | 9 | 3 |"), "{page}");
+        assert!(benchmarks.contains("reads | 10 | 40 | 20 |\\n"), "{benchmarks}");
     }
 
     #[test]
@@ -245,7 +281,7 @@ mod tests {
         assert_eq!(factor(5.81, 18.9, Metric::ServerCpuMs), "3.3× worse");
         assert_eq!(factor(300.0, 100.0, Metric::PerSecond), "3.0× worse");
         assert_eq!(factor(100.0, 101.0, Metric::PerSecond), "the same");
-        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "better by 16");
+        assert_eq!(factor(16.0, 0.0, Metric::Disconnected), "-");
         assert_eq!(factor(f64::NAN, 0.0, Metric::Disconnected), "-");
     }
 }
