@@ -1,6 +1,6 @@
 //! Tests the console in Chromium behind nginx, with the configurations that the security guide
-//! prints. Only their ports and directories are replaced. `clients/console/login_proxy.js` drives
-//! the browser.
+//! prints or links to. Only their ports and directories are replaced.
+//! `clients/console/login_proxy.js` drives the browser.
 
 use std::fs;
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::servers::subject::{
 use oxkeeper_compat_tests::servers::tools::run;
 use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 use oxkeeper_testkit::launcher::parse_settings;
-use oxkeeper_testkit::manual::Page;
+use oxkeeper_testkit::manual::{self, Page};
 use oxkeeper_testkit::{ChildGuard, wait_until};
 
 const GUIDE: &str = "docs/operate/security.md";
@@ -113,7 +113,9 @@ fn start_server(admin_port: u16) -> Server {
 
 /// Returns the guide's server once for each kind of login, and [`OTHER_SERVERS`].
 fn nginx_servers(ports: &Ports, directory: &Path) -> String {
-    let [basic, certificate, cookie] = guide_blocks("nginx").try_into().expect("three blocks");
+    let [basic] = guide_blocks("nginx").try_into().expect("one block");
+    let [certificate, cookie] = ["client-certificate", "single-sign-on"]
+        .map(|name| manual::read(&format!("packaging/nginx/{name}.conf")));
     let basic_lines: Vec<&str> = basic.lines().filter(|line| line.contains("auth_basic")).collect();
     let basic_lines = basic_lines.join("\n");
 

@@ -4,9 +4,16 @@
 # The number of servers: 3 survive the loss of one, and 5 the loss of two.
 members: 3
 
-# Helm hooks that tell the servers a new size before Kubernetes stops any pod. With auto, they are used if
-# Helm itself applies the release and image.tag is empty or a version. Set true for Argo CD
-# or a custom tag, and false if you use --no-hooks.
+# A server that is told to stop cannot tell a restart from a scale-down. Helm hooks therefore publish
+# `members` in the ConfigMap NAME-size. Before a scale-down or a rollback, the hook Job NAME-resize waits
+# until the surplus servers no longer vote.
+#
+# With auto, the hooks are used if Helm itself applies the release and image.tag is empty or a version. Helm
+# must then be allowed to list StatefulSets, and `helm diff` always reports a change; true avoids both.
+# Set true for Argo CD or a custom tag, and false if you use --no-hooks or `kubectl apply`.
+#
+# Without the hooks, the fourth and later servers leave the voters whenever they stop. That takes up to
+# 15 s, so keep terminationGracePeriodSeconds at 20 or more.
 sizeSignal:
   enabled: auto
   # How long an upgrade waits for the ensemble to shrink. Keep it below Helm's --timeout.
@@ -146,6 +153,11 @@ restore:
   ignoreDigests: false
 
 # Settings for the backup and hook pods. They inherit security, DNS and node selection fields from `pod`.
+#
+# They opt out of Istio, Linkerd, Kuma and Consul sidecar injection, because a sidecar that never exits
+# blocks a Job. If your mesh enforces mTLS, exempt the admin and metrics ports, or enable a native sidecar
+# here. If the resize hook cannot reach the metrics port, each scale-down and rollback waits two minutes,
+# and continues without confirmation.
 jobs:
   podLabels: {}
   podAnnotations: {}

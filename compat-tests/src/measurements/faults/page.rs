@@ -1,4 +1,5 @@
-//! Writes the results of a check against ZooKeeper into `docs/reference/failover.md` and the README.
+//! Writes the results of a check against ZooKeeper into `docs/internals/fault-matrix.md` and the
+//! README.
 
 use super::check::Outcome;
 use super::comparison::Verdict;
@@ -55,7 +56,7 @@ pub fn sections(
     }
 
     let summary = format!("Of {total} fault scenarios, Oxkeeper does worse in {worse}.");
-    Ok([("docs/reference/failover.md", format!("\n\n{text}\n")), ("README.md", summary)])
+    Ok([("docs/internals/fault-matrix.md", format!("\n\n{text}\n")), ("README.md", summary)])
 }
 
 /// Replaces the text between the markers of a page.

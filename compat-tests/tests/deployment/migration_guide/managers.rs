@@ -16,6 +16,7 @@ use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
 
 use super::assert_session_and_writes_survived;
 
+const SECTION: &str = "Ambari, Bigtop and CDH";
 const RESTART: &str = "service zookeeper-server restart";
 const CREATE_HBASE_ZNODES: &str = "oxkeeper cli -server $ENSEMBLE create /hbase
     oxkeeper cli -server $ENSEMBLE create /hbase/running up sasl:hbase:cdrwa";
@@ -31,7 +32,7 @@ struct Procedure {
 #[test]
 #[ignore = "part of the release check"]
 fn ambari_and_bigtop_procedure_migrates_and_rolls_back() {
-    let [java_home, restart] = blocks("Ambari and Bigtop");
+    let [java_home, _, restart] = blocks(SECTION);
     let java_home_file = "manager/zookeeper-env.sh";
     let procedure = Procedure { java_home, java_home_file, restart };
     follow(&procedure, OldRelease::V3_5_10);
@@ -40,9 +41,8 @@ fn ambari_and_bigtop_procedure_migrates_and_rolls_back() {
 #[test]
 #[ignore = "part of the release check"]
 fn cdh_procedure_migrates_and_rolls_back() {
-    let [java_home] = blocks("CDH");
+    let [_, java_home, restart] = blocks(SECTION);
     let java_home_file = "manager/environment";
-    let restart = RESTART.to_owned();
     let procedure = Procedure { java_home, java_home_file, restart };
     follow(&procedure, OldRelease::V3_4_5);
 }

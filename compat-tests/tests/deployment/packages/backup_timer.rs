@@ -8,7 +8,7 @@ use super::{entries, package_into};
 
 fn guide_blocks(language: &str) -> Vec<String> {
     let page = Page::read("docs/operate/backup.md");
-    let blocks = page.blocks.into_iter().filter(|block| block.section == "Schedule a backup");
+    let blocks = page.blocks.into_iter().filter(|block| block.section == "Back up");
     blocks.filter(|block| block.language == language).map(|block| block.text).collect()
 }
 
@@ -26,7 +26,7 @@ fn scheduled_backup_is_restorable_and_fails_without_its_disk() {
     };
     assert_eq!(property("timer", "UnitFileState"), "disabled");
 
-    let [prepare, enable] = guide_blocks("sh").try_into().expect("two blocks");
+    let [_, prepare, enable] = guide_blocks("sh").try_into().expect("three blocks");
     let drop_in = guide_blocks("ini").concat();
     root.run_ok(&format!(
         "mkdir /backup; mount -t tmpfs -o size=256m backup /backup; {prepare}

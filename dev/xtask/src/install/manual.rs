@@ -10,6 +10,7 @@ const DIRECTORIES: &[&str] = &[
     "examples",
     "packaging/compose",
     "packaging/grafana",
+    "packaging/nginx",
     "packaging/helm",
     "packaging/jmx",
     "packaging/kubernetes",

@@ -218,7 +218,7 @@ pub fn render_markdown() -> String {
             Access::Anybody | Access::Change => "Nothing",
             Access::Listing => "Nothing; hidden paths are omitted",
             Access::Client | Access::Bridge => "Client access",
-            Access::Console => "Client access; [ACLs apply](admin-api.md#diagnostic-permissions)",
+            Access::Console => "Client access; [ACLs apply](#diagnostic-permissions)",
             Access::ConsoleEdit => "Client access, credentials, `oxkeeper.console.edit=true`",
             Access::AllData => "[A right to all data](#snapshot-and-restore)",
             Access::Operator => "Client access, all permissions on `/`",

@@ -161,7 +161,7 @@ fn the_reference_lists_every_endpoint_and_no_other() {
     let first_cells = rows.filter_map(|row| row.split('|').nth(1));
     let listed: BTreeSet<&str> =
         first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    let names = AdminCommand::ALL.iter().flat_map(|command| command.names()).copied();
+    let names = AdminCommand::ALL.iter().map(|command| command.names()[0]);
     let served = Route::ALL.iter().map(|route| route.path()).chain(names).collect();
     assert_eq!(listed, served);
 }
