@@ -288,6 +288,28 @@ fn the_runbook_recovers_a_reconfigured_ensemble() {
 }
 
 #[test]
+fn a_rebuild_refuses_a_list_with_which_the_server_cannot_start() {
+    let ensemble = grown_ensemble();
+    let config = ensemble.home(1).join("zoo.cfg");
+    let original = fs::read_to_string(&config).unwrap();
+    let is_kept = |line: &&str| !line.starts_with("server.") && !line.starts_with("standalone");
+    let others: Vec<_> = original.lines().filter(is_kept).collect();
+
+    let observer = "server.1=127.0.0.1:2888:3888:observer";
+    for (list, reason) in [
+        ("standaloneEnabled=false".to_owned(), "at least one voting server"),
+        (format!("standaloneEnabled=false\n{observer}"), "at least one voting server"),
+        (observer.to_owned(), "without an ensemble of voters"),
+    ] {
+        fs::write(&config, format!("{}\n{list}\n", others.join("\n"))).unwrap();
+        let restore = "restore --from ../3 --config zoo.cfg --move-aside --new-members";
+        let (code, output) = ensemble.run(1, restore);
+        assert!(code == 2 && output.contains(reason), "{list}: {output}");
+        assert!(ensemble.home(1).join("version-2/oxkeeper.members").exists());
+    }
+}
+
+#[test]
 fn a_rebuild_with_the_same_members_keeps_the_record() {
     let ensemble = grown_ensemble();
     let (code, output) = ensemble.run(1, "restore --from ../3 --config zoo.cfg --move-aside");

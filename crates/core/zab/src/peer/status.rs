@@ -235,8 +235,8 @@ impl Peer {
         if config.version <= last_seen.version {
             return reconfig::refuse(&format!(
                 "the active configuration has the version {:x}, which is later than the data. It \
-                 comes from the name of dynamicConfigFile; write the server list into zoo.cfg as \
-                 described in docs/runbooks/no-quorum.md",
+                 comes from the name of dynamicConfigFile; rebuild the ensemble with its server \
+                 list, as described in docs/runbooks/recover.md",
                 last_seen.version
             ));
         }

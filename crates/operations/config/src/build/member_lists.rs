@@ -43,6 +43,10 @@ impl MemberLists {
         loader.problems.clear();
         let listed = loader.read_members().ok_or_else(|| invalid(&loader.problems.join("; ")))?;
         let is_standalone = !loader.is_distributed(&listed);
+        if !loader.problems.is_empty() {
+            return Err(invalid(&loader.problems.join("; ")));
+        }
+
         let my_id = loader.read_my_id(data_dir).map(Sid);
         let active = match my_id {
             Some(me) => loader.members_at_start(listed.clone(), me, file, data_dir),
