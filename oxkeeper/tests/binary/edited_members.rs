@@ -235,17 +235,12 @@ fn a_member_that_had_missed_a_discarded_reconfiguration_shows_the_new_list() {
     assert_eq!(shown(3), shown(1));
 }
 
-/// Runs a block of the runbooks on server 1, the only survivor. Returns whether it has succeeded.
+/// Runs a block of the runbook on server 1, the only survivor. Returns whether it has succeeded.
 fn run_step(ensemble: &Ensemble, step: usize) -> bool {
-    let mut blocks = Vec::new();
-    for (page, section) in
-        [("recover", "Change the server list"), ("no-quorum", "Disaster recovery")]
-    {
-        let page = Page::read(&format!("docs/runbooks/{page}.md"));
-        let examples = page.examples("sh").filter(|block| block.section == section);
-        blocks.extend(examples.map(|block| block.text.clone()));
-    }
-    assert_eq!(blocks.len(), 3, "each block of the runbooks needs a test");
+    let page = Page::read("docs/runbooks/recover.md");
+    let examples = page.examples("sh").filter(|block| block.section == "Change the server list");
+    let blocks: Vec<_> = examples.map(|block| block.text.clone()).collect();
+    assert_eq!(blocks.len(), 3, "each block of the runbook needs a test");
 
     let binaries = Path::new(crate::binary()).parent().unwrap();
     let mut shell = Command::new("sh");

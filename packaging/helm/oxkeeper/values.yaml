@@ -1,5 +1,5 @@
-# docs/reference/chart.md has the Secrets and limits. values.schema.json rejects all other values, except
-# `global` and `enabled`, which a subchart gets.
+# docs/reference/chart.md has the Secrets, and docs/operate/kubernetes.md the limits of scaling.
+# values.schema.json rejects all other values, except `global` and `enabled`, which a subchart gets.
 
 # The number of servers: 3 survive the loss of one, and 5 the loss of two.
 members: 3
