@@ -136,7 +136,8 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
         )));
     }
     if !response.is_empty() {
-        return Ok(0);
+        let is_refused = matches!(command, "rqld" | "ydld") && !response.starts_with("Sent ");
+        return Ok(u8::from(is_refused));
     }
 
     // The response is empty, which is an error unless it is an empty list. `send` checks that only
@@ -377,7 +378,9 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
     }
     if credentials.is_empty() {
         loop {
-            let line = io::read_to_string(bounded::read_line(io::stdin().lock())?.as_slice())?;
+            let line = bounded::read_line(io::stdin().lock())
+                .and_then(|line| io::read_to_string(line.as_slice()))
+                .map_err(|error| Failure::of_file(Path::new("standard input"), &error))?;
             let Some(user) = line.lines().next() else { break };
             show(user)?;
         }

@@ -182,8 +182,8 @@ pub(super) fn four_letter_command(command: Command) -> Command {
         .arg(server_option().conflicts_with("server"))
         .arg(timeout())
         .after_help(format!(
-            "The exit code is 1 if the server is unreachable, or if the command is unknown or not \
-             in 4lw.commands.whitelist.\n\n{}",
+            "The exit code is 1 if the server is unreachable, if the command is unknown or not in \
+             4lw.commands.whitelist, or if the server refuses rqld or ydld.\n\n{}",
             security::HELP
         ))
 }

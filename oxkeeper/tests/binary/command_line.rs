@@ -93,7 +93,7 @@ fn commands_of_zkserver_say_how_to_start_and_stop_a_server() {
 fn status_4lw_and_bench_accept_the_server_option() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let settings = format!("{LOOPBACK_ONLY}\n4lw.commands.whitelist=hash");
+    let settings = format!("{LOOPBACK_ONLY}\n4lw.commands.whitelist=hash,rqld,ydld");
     let server = Server::start(crate::binary(), directory, &settings).unwrap();
 
     for (line, code, part) in [
@@ -107,12 +107,26 @@ fn status_4lw_and_bench_accept_the_server_option() {
         ("4lw srvr HOST -server HOST", 2, "cannot be used with"),
         ("4lw srvr -server HOST,HOST", 2, "one server"),
         ("4lw hash -server HOST", 0, "no digest yet"),
+        ("4lw rqld -server HOST", 1, "Failed to send"),
+        ("4lw ydld -server HOST", 1, "Failed to send"),
         ("bench -server HOST/missing", 1, "NoNode"),
         ("bench -server HOST HOST", 2, "cannot be used with"),
     ] {
         let [line, part] = [line, part].map(|it| it.replace("HOST", &server.address.to_string()));
         expect(directory, &line, code, &part);
     }
+}
+
+#[test]
+fn digest_names_the_stream_that_it_cannot_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let input = directory.path().join("input");
+    fs::write(&input, b"user:\xff\n").unwrap();
+
+    let mut digest = command(directory.path(), "digest");
+    let output = digest.stdin(fs::File::open(input).unwrap()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(output.stderr.starts_with(b"standard input: "), "{output:?}");
 }
 
 #[test]
