@@ -287,7 +287,7 @@ fn a_rebuild_refuses_a_list_with_which_the_server_cannot_start() {
     let ensemble = grown_ensemble();
     let config = ensemble.home(1).join("zoo.cfg");
     let original = fs::read_to_string(&config).unwrap();
-    let is_kept = |line: &&str| !line.starts_with("server.") && !line.starts_with("standalone");
+    let is_kept = |line: &&str| !line.starts_with("dynamic") && !line.starts_with("standalone");
     let others: Vec<_> = original.lines().filter(is_kept).collect();
 
     let observer = "server.1=127.0.0.1:2888:3888:observer";
