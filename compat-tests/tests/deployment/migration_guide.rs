@@ -164,11 +164,16 @@ fn assert_locks_are_held(locks: &mut BackgroundClient) {
 }
 
 fn assert_session_and_writes_survived(kazoo: BackgroundClient, ensemble: &Ensemble) {
+    // The session expires after its client has exited, which can be before the last tree is read.
+    for address in ensemble.addresses() {
+        assert!(Client::connect(address).exists("/kazoo/ephemeral"), "on {address}");
+    }
+
     let kazoo = kazoo.end();
     assert_eq!(kazoo.violations("kazoo"), [""; 0]);
     for address in ensemble.addresses() {
         let tree = read_tree(address);
-        let expected = kazoo.acknowledged.iter().map(String::as_str).chain(["/kazoo/ephemeral"]);
+        let expected = kazoo.acknowledged.iter().map(String::as_str);
         let missing: Vec<&str> = expected.filter(|path| !tree.contains_key(*path)).collect();
         assert_eq!(missing, [""; 0], "on {address}");
     }
