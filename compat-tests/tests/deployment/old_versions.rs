@@ -264,11 +264,27 @@ cases!(
 );
 
 fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
-    let plan =
-        plan(&[leader, leader, learner], &[]).line(COMPATIBLE_WITH, old.line()).tick_ms(2000);
-    let mut ensemble = Ensemble::new(name, &plan);
+    let mut plan = plan(&[leader, leader, learner], &[]);
+    // With the option, a restarted Oxkeeper leader would write in its new epoch, which rules out
+    // TRUNC for a ZooKeeper learner.
+    if learner == Oxkeeper {
+        plan = plan.line(COMPATIBLE_WITH, old.line());
+    }
+    drop_uncommitted_writes(name, old, plan, Synchronisation::Trunc);
+}
+
+fn replace_by_snapshot(name: &str, old: OldRelease) {
+    let plan = plan(&[Oxkeeper, Oxkeeper, Old(old)], &[]).line(COMPATIBLE_WITH, old.line());
+    drop_uncommitted_writes(name, old, plan, Synchronisation::Snap);
+}
+
+fn drop_uncommitted_writes(name: &str, old: OldRelease, plan: Plan, expected: Synchronisation) {
+    let mut ensemble = Ensemble::new(name, &plan.tick_ms(2000));
     let DivergedWrites { acknowledged, lost } = kill_leader_with_uncommitted_writes(&mut ensemble);
-    assert_eq!(start_and_catch_up(&mut ensemble, 2), [Synchronisation::Trunc]);
+    if expected == Synchronisation::Snap {
+        write_with_3_4_requests(ensemble.address(1), "/new-epoch");
+    }
+    assert_eq!(start_and_catch_up(&mut ensemble, 2), [expected]);
     write_through(&ensemble, 2, old, "/after");
     ensemble.kill(2);
     ensemble.start(2);
@@ -298,11 +314,21 @@ cases!(
 );
 
 cases!(
+    old_learner_drops_uncommitted_writes_by_snap,
+    replace_by_snapshot,
+    [
+        #[ignore = "part of the release check"]
+        v3_4_5(V3_4_5),
+        #[ignore = "part of the release check"]
+        v3_7_2(V3_7_2),
+    ]
+);
+
+// 3.4.5 is missing, because it needs the option for its elections.
+cases!(
     old_learner_accepts_trunc,
     truncate,
     [
-        #[ignore = "part of the release check"]
-        v3_4_5(V3_4_5, Oxkeeper, Old(V3_4_5)),
         #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
         #[ignore = "part of the release check"]
