@@ -14,6 +14,7 @@ use oxkeeper_compat_tests::servers::subject::{
     OldRelease, Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, serves,
 };
 use oxkeeper_compat_tests::servers::tools::{run, run_oxkeeper};
+use oxkeeper_testkit::jdk_17_program;
 use settings::{CASES, Case};
 
 /// Derives stores and JAAS files in other formats from the output of `oxkeeper certs`.
@@ -71,6 +72,11 @@ impl<'a> Trial<'a> {
             java_flags += &format!(" -Xbootclasspath/a{}", jars.collect::<String>());
         }
         server.options.environment.push(("JAVA_TOOL_OPTIONS".to_owned(), java_flags));
+
+        // The check cannot know the JDK of a rollback, and Java 25 reads more key stores than 17.
+        let java = jdk_17_program("java");
+        let path = java.parent().unwrap().display().to_string();
+        server.options.environment.push(("PATH".to_owned(), path));
         Self { server, case, files, tls_port, flags, _directory: directory }
     }
 
