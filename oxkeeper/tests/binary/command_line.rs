@@ -3,7 +3,7 @@
 use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server, serves};
 use oxkeeper_testkit::wait_until;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -114,6 +114,23 @@ fn status_4lw_and_bench_accept_the_server_option() {
     ] {
         let [line, part] = [line, part].map(|it| it.replace("HOST", &server.address.to_string()));
         expect(directory, &line, code, &part);
+    }
+}
+
+/// Otherwise a package upgrade advises the restart of a server that has the only good copy.
+#[test]
+fn the_upgrade_script_recognises_the_report_of_a_corrupt_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let server = Server::start(crate::binary(), directory, LOOPBACK_ONLY).unwrap();
+    expect(directory, &format!("cli -server {} create /a", server.address), 0, "Created");
+    let log = server.data_directory().join("version-2/log.1");
+    fs::File::options().write(true).open(log).unwrap().write_all_at(b"broken", 90).unwrap();
+
+    let script = oxkeeper_testkit::manual::read("packaging/systemd/after-upgrade");
+    let pattern = script.lines().find_map(|line| line.strip_prefix("CORRUPT_LOG=")).unwrap();
+    for part in [&format!("\nPROBLEM  {}", pattern.trim_matches('\'')), " Ensemble member:"] {
+        expect(directory, "preflight --offline zoo.cfg", 1, part);
     }
 }
 
