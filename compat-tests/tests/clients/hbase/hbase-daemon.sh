@@ -6,13 +6,13 @@ case "$*" in
 "start zookeeper")
     mapfile -t words <java-command
     "${words[@]}" >>hquorumpeer.log 2>&1 </dev/null &
-    echo $! >"$ZOOPIDFILE"
+    echo $! >hquorumpeer.pid
     ;;
 "stop zookeeper")
-    pid=$(cat "$ZOOPIDFILE")
+    pid=$(cat hquorumpeer.pid)
     kill "$pid"
     while [ -e "/proc/$pid/exe" ]; do sleep 0.1; done
-    rm "$ZOOPIDFILE"
+    rm hquorumpeer.pid
     ;;
 *) exit 1 ;;
 esac
