@@ -6,6 +6,7 @@ pub(crate) mod shared_classes;
 pub mod tls;
 mod waking_main;
 
+use std::env::consts::ARCH;
 use std::fmt;
 use std::fs;
 use std::io;
@@ -321,6 +322,10 @@ impl Server {
                     "-Dlogback.configurationFile={}",
                     workspace().join("compat-tests/java/logback-info.xml").display()
                 ));
+            }
+            if self.subject == Subject::Java38 {
+                // Only Debian's own JDK knows where Debian keeps the native library of Snappy.
+                command.arg(format!("-Djava.library.path=/usr/lib/{ARCH}-linux-gnu/jni"));
             }
             if matches!(self.subject, Subject::Old(_)) {
                 command.arg("-Dlog4j.configuration=log4j-old-releases.properties");
