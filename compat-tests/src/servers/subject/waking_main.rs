@@ -16,7 +16,7 @@ pub(crate) fn directory() -> &'static Path {
     static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
     DIRECTORY.get_or_init(|| {
         let source = workspace().join(format!("compat-tests/java/{CLASS}.java"));
-        let directory = target_directory().join("compat-java/waking");
+        let directory = target_directory().join("compat-java/waking-17");
         let class = format!("{CLASS}.class");
         let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
         if modified(&directory.join(&class)) < modified(&source) {
@@ -25,6 +25,8 @@ pub(crate) fn directory() -> &'static Path {
             let mut compile = jdk_command("javac");
             // Debian's jar contains a source file, which javac would compile too.
             compile.args(["-nowarn", "-implicit:none", "-cp", &jars(Subject::Java38)]);
+            // The tests of the rollback check run it on Java 17.
+            compile.args(["--release", "17"]);
             compile.arg("-d").arg(&unfinished);
             let output = compile.arg(source).output().expect("javac runs");
             assert!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
