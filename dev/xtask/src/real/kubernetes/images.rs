@@ -38,6 +38,8 @@ pub(super) fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, 
 
     let mut dist = cargo(&sources.0);
     dist.args(["xtask", "dist", "image", "--quick"]).env_remove("CARGO_TARGET_DIR");
+    // That release fails on a library without a Debian package, such as a newer GCC's libgcc_s.
+    dist.env("LD_LIBRARY_PATH", format!("/lib/{}-linux-gnu", Arch::NATIVE.0));
     let program = program.map_or_else(|| released::previous(root, &target()), Path::to_owned);
     execute(dist.arg("--program").arg(program))?;
     let image = sources.path(&format!("target/dist/oxkeeper-{PREVIOUS_VERSION}-image.tar"));
