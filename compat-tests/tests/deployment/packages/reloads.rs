@@ -133,6 +133,11 @@ fn upgrades(service: &Service) {
                             mv /root/started-with /run/oxkeeper";
     service.run_ok(killed_preflight, Effect::None, "preflight exited with 137");
 
+    let corrupt_snapshot = "printf '#!/bin/sh\\necho PROBLEM Cannot read snapshot 0x16\\n' > \
+                            /usr/share/oxkeeper/preflight; mv /run/oxkeeper/started-with /root; \
+                            dpkg-reconfigure oxkeeper 2>&1; mv /root/started-with /run/oxkeeper";
+    service.run_ok(corrupt_snapshot, Effect::None, "do not stop the server");
+
     // Only the running server still has what this log has lost. The second record is corrupted,
     // because the periodic check would notice a change of the first one and repair the log.
     root.run_ok(&format!(
