@@ -107,6 +107,11 @@ pub(crate) const SLOW_DISK_FSYNCS: u64 = 6;
 /// election, and the lease runs out for clients with short session timeouts.
 pub(crate) const MAX_SLOW_DISK_SILENCE_MS: u64 = 2000;
 
+/// The shortest interval at which a leader closes the connections of silent followers. Connections
+/// that stall together also time out together, and closing them at once would force an election,
+/// which restarts all session timeouts. On a LAN, a follower rejoins within this time.
+pub(crate) const SILENT_FOLLOWER_INTERVAL_MS: u64 = HEARTBEAT_MS;
+
 // --- Isolation ---
 
 /// How long a server without a leader treats its clients as usual although it reaches no quorum

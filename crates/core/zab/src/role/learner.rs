@@ -24,6 +24,7 @@ use crate::role::learner::session_key::KeyExchange;
 use crate::role::learner::stall::StallCounter;
 use crate::role::old_learners::SyncFailures;
 use crate::role::shared::Shared;
+use crate::timers::SILENT_FOLLOWER_INTERVAL_MS;
 use crate::wire::packet::{
     self, HistoryMatch, HistorySummary, LeaderFlags, LeaderInfo, LearnerInfo, PROTOCOL_VERSION,
     Packet, PacketKind, epoch_of, epoch_zxid,
@@ -216,14 +217,19 @@ impl Learner {
 
     /// Returns the time at which the learner's link is closed unless something arrives on it.
     /// Returns `None` in the stages in which the learner waits for this server, and so has nothing
-    /// to send.
-    fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
+    /// to send. A serving follower is kept at least until `rejoin_ends_ms`.
+    fn silence_ends_ms(&self, shared: &Shared, rejoin_ends_ms: u64) -> Option<u64> {
         let limit = match self.stage {
             Stage::Registered | Stage::Promised | Stage::CaughtUp => return None,
             Stage::Serving => self.progress_limit(shared),
             Stage::Connected | Stage::Informed | Stage::CatchingUp => shared.options.init_limit,
         };
-        Some(self.heard_ms + shared.ticks_ms(limit))
+        let end_ms = self.heard_ms + shared.ticks_ms(limit);
+        Some(if self.is_serving_follower() { end_ms.max(rejoin_ends_ms) } else { end_ms })
+    }
+
+    fn is_serving_follower(&self) -> bool {
+        self.stage == Stage::Serving && !self.is_observer
     }
 }
 
@@ -279,6 +285,8 @@ pub(crate) struct Learners {
     list: Vec<Learner>,
     /// The number of learners that had no server id.
     anonymous_count: i64,
+    /// Until when the last follower that timed out may rejoin before the next one times out.
+    rejoin_ends_ms: u64,
 }
 
 impl Deref for Learners {
@@ -358,15 +366,19 @@ impl Learners {
     /// Closes the links on which nothing has arrived for too long.
     pub(crate) fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
         while let Some(index) = self.list.iter().position(|learner| {
-            learner.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms)
+            let end_ms = learner.silence_ends_ms(shared, self.rejoin_ends_ms);
+            end_ms.is_some_and(|end_ms| now_ms >= end_ms)
         }) {
+            if self.list[index].is_serving_follower() {
+                self.rejoin_ends_ms = now_ms + SILENT_FOLLOWER_INTERVAL_MS;
+            }
             self.close(shared, index, "read timed out");
         }
     }
 
     /// When [`Learners::close_silent`] is due.
     pub(crate) fn next_timer_ms(&self, shared: &Shared) -> Option<u64> {
-        self.list.iter().filter_map(|learner| learner.silence_ends_ms(shared)).min()
+        self.iter().filter_map(|learner| learner.silence_ends_ms(shared, self.rejoin_ends_ms)).min()
     }
 
     /// Handles FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link

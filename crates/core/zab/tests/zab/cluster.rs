@@ -327,6 +327,11 @@ impl Cluster {
         }
     }
 
+    /// Lets nothing arrive any more on a member's present links. New links work.
+    pub(crate) fn stall_links_to(&mut self, at: usize) {
+        self.stalled.extend(self.links.keys().filter(|(end, _)| *end == at));
+    }
+
     /// Resets the quorum connections of one member.
     pub(crate) fn reset_links_of(&mut self, at: usize) {
         self.links.retain(|&(end, link), (other, _)| {

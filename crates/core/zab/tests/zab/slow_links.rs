@@ -1,6 +1,6 @@
 //! Three peers on links that are slow, distant, or drop large packets.
 
-use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS};
+use crate::cluster::{Cluster, INTERVAL_MS, SYNC_LIMIT, TICK_MS};
 use oxkeeper_proto::{EpochStarts, Milestone, Zxid};
 use oxkeeper_zab::lease::SessionLocation;
 use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
@@ -176,6 +176,25 @@ fn a_leader_behind_an_mtu_black_hole_is_replaced_before_short_sessions_are_lost(
             let (base_ms, _) = lease.read();
             assert!(cluster.now_ms < base_ms + 4000, "{interval_ms}");
         }
+    }
+}
+
+#[test]
+fn followers_whose_connections_stall_together_rejoin_without_an_election() {
+    let mut cluster = Cluster::new(None);
+    for _ in 0..3 {
+        // The ACKs of this write are the last packets on both connections.
+        cluster.propose(2);
+        cluster.run(INTERVAL_MS);
+        let links = |cluster: &Cluster| [0, 1].map(|index| cluster.peers[2].learners()[index].link);
+        let stalled = links(&cluster);
+
+        cluster.stall_links_to(2);
+        cluster.run(SYNC_LIMIT_MS + TICK_MS);
+
+        assert!(links(&cluster).iter().all(|link| !stalled.contains(link)));
+        assert_eq!(cluster.roles(), INITIAL_ROLES);
+        assert_eq!(later_elections(&cluster)[2], 0);
     }
 }
 
