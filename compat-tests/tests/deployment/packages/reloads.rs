@@ -128,15 +128,21 @@ fn upgrades(service: &Service) {
                            mv /root/started-with /run/oxkeeper";
     service.run_ok(misnamed_member, Effect::None, "the next restart will fail too");
 
-    let killed_preflight = "printf '#!/bin/sh\\nexit 137\\n' > /usr/share/oxkeeper/preflight; \
-                            mv /run/oxkeeper/started-with /root; dpkg-reconfigure oxkeeper 2>&1; \
-                            mv /root/started-with /run/oxkeeper";
-    service.run_ok(killed_preflight, Effect::None, "preflight exited with 137");
-
-    let corrupt_snapshot = "printf '#!/bin/sh\\necho PROBLEM Cannot read snapshot 0x16\\n' > \
-                            /usr/share/oxkeeper/preflight; mv /run/oxkeeper/started-with /root; \
-                            dpkg-reconfigure oxkeeper 2>&1; mv /root/started-with /run/oxkeeper";
-    service.run_ok(corrupt_snapshot, Effect::None, "do not stop the server");
+    let killed = "preflight exited with 137";
+    let killed_in_second_run = "rm /root/ran && exit 137; touch /root/ran; \
+                                echo PROBLEM The transaction log is corrupt";
+    for (preflight, expected) in [
+        ("exit 137", killed),
+        (killed_in_second_run, killed),
+        ("echo PROBLEM Cannot read snapshot 0x16", "do not stop the server"),
+    ] {
+        let script = format!(
+            "printf '#!/bin/sh\\n{preflight}\\n' > /usr/share/oxkeeper/preflight; \
+             mv /run/oxkeeper/started-with /root; dpkg-reconfigure oxkeeper 2>&1; \
+             mv /root/started-with /run/oxkeeper"
+        );
+        service.run_ok(&script, Effect::None, expected);
+    }
 
     // Only the running server still has what this log has lost. The second record is corrupted,
     // because the periodic check would notice a change of the first one and repair the log.
