@@ -32,6 +32,7 @@ struct Thrown {};
 
 static int draw(int count) { return program.random() % count; }
 static void call();
+static void on_end(int, const Stat *, const void *);
 
 static void close_handle(bool is_loss)
 {
@@ -116,6 +117,13 @@ static void completed(int rc, const void *request, const std::string &result)
     if (rc == ZCLOSING)
         program.is_passive = false;
 #ifdef THREADED
+    /*
+     * The original's completion thread exits if it catches up with a close that is still queueing completions.
+     * This request fails, but first waits for the lock that the close holds meanwhile.
+     */
+    if (rc == ZCLOSING)
+        REQUIRE(zoo_aexists(program.zh, END, 0, on_end, NULL) != ZOK);
+
     /* In the original, a close in the watcher of the expiry races with the I/O thread. */
     if (rc == ZCLOSING && is_unrecoverable(program.zh))
         rc = ZSESSIONEXPIRED;
