@@ -1,6 +1,6 @@
 //! Follows `docs/start/migrate.md` as an operator does: runs the `sh` blocks of its sections,
-//! with only its paths and hosts replaced. The servers are daemons of Apache's `zkServer.sh`, so
-//! [`Ensemble`] only writes their configurations.
+//! with only its paths and hosts replaced. The servers are daemons of the `zkServer.sh` in
+//! Debian's package, so [`Ensemble`] only writes their configurations.
 
 use std::ffi::OsString;
 use std::fs;
@@ -128,12 +128,12 @@ impl Deployment {
             other => panic!("{other} has no installation"),
         };
         let deployment = Deployment::prepare(ensemble, version);
-        install_zookeeper(&deployment.directory.path.join("old/bin"), version);
+        install_zookeeper(&deployment.directory.path.join("old/bin"));
         for server in ensemble.members.iter().map(|member| &member.server) {
             let flags =
                 server.options.properties.iter().map(|(key, value)| format!("-D{key}={value}"));
             let text = format!(
-                "SERVER_JVMFLAGS='{}'\nCLASSPATH='{}'\nZK_SERVER_HEAP=256\nJVMFLAGS='-XX:+UseSerialGC \
+                "SERVER_JVMFLAGS='{}'\nCLASSPATH='{}'\nJVMFLAGS='-Xmx256m -XX:+UseSerialGC \
                  -XX:TieredStopAtLevel=1 -Dlog4j.configuration=log4j-old-releases.properties'\n",
                 flags.collect::<Vec<_>>().join(" "),
                 class_path(subject)
@@ -231,14 +231,18 @@ impl Deployment {
     }
 }
 
-/// The releases after 3.4 get the scripts of the newest one.
-fn install_zookeeper(bin: &Path, version: &str) {
-    let release = if version == "3.4" { "3.4.14" } else { "3.10.0" };
-    let scripts = workspace().join("compat-tests/apache-scripts").join(release);
+/// Every release gets the same script; only the class path differs.
+fn install_zookeeper(bin: &Path) {
+    let script = Path::new("/usr/share/zookeeper/bin/zkServer.sh");
+    assert!(script.exists(), "{} is missing: run `cargo xtask prerequisites`", script.display());
     fs::create_dir_all(bin).expect("a directory");
-    for script in ["zkServer.sh", "zkEnv.sh"] {
-        symlink(scripts.join(script), bin.join(script)).expect("a link");
-    }
+    symlink(script, bin.join("zkServer.sh")).expect("a link");
+
+    // Debian's zkEnv.sh is a link to the host's settings. Oxkeeper's reads those of the member, but
+    // chooses no JVM.
+    let ours = workspace().join("packaging/bin/zkEnv.sh");
+    let settings = format!(". '{}'\nJAVA=${{JAVA_HOME:+$JAVA_HOME/bin/}}java\n", ours.display());
+    fs::write(bin.join("zkEnv.sh"), settings).expect("writable");
 }
 
 fn install_oxkeeper(home: &Path) {
