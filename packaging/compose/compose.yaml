@@ -2,7 +2,7 @@
 name: oxkeeper
 
 x-member: &member
-  image: oxkeeper:0.10.0
+  image: oxkeeper:0.11.0
   restart: unless-stopped
   # Shared by all servers: each derives its id from its hostname.
   environment:

@@ -144,7 +144,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.10.0"
+          image: "oxkeeper:0.11.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: ZOO_SERVERS

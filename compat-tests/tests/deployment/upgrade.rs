@@ -12,7 +12,7 @@ use std::process::Command;
 use oxkeeper_compat_tests::checkers::assertions::assert_consistent;
 use oxkeeper_compat_tests::drills::interrupted_election;
 use oxkeeper_compat_tests::drills::session_passwords::{
-    RealClients, configure_compatible_with, leader_last, reload_member, wait_for_status,
+    RealClients, leader_last, reload_member, wait_for_status,
 };
 use oxkeeper_compat_tests::loads::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::servers::ensemble::{
@@ -170,13 +170,9 @@ fn clients_keep_their_sessions_through_an_upgrade_and_back() {
     restart_all(&mut ensemble, &mut clients);
     clients[1].assert_protected(&ensemble);
 
-    for index in order(&ensemble) {
-        configure_compatible_with(&mut ensemble, index, Some("3.9"));
-        reload_member(&mut ensemble, index);
-    }
-    wait_for_status(&ensemble, "rollback: keeps sessions");
     install(&mut ensemble, &mut clients, &previous);
     restart_all(&mut ensemble, &mut clients);
+    wait_for_status(&ensemble, "sessions: protected");
     for clients in clients {
         clients.assert_sessions_kept();
     }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The release that the upgrade tests start from.
-pub const PREVIOUS_VERSION: &str = "0.9.0";
+pub const PREVIOUS_VERSION: &str = "0.10.0";
 /// The commit of that version. A clone may have no tags.
-const PREVIOUS_SOURCE: &str = "cfbcfacca6fc142b5dc1f3b2a07328fc244efd15";
+const PREVIOUS_SOURCE: &str = "795824d8bb10ee8bf779359f38403c14ae4b4377";
 
 /// Returns `OXKEEPER_PREVIOUS_BIN`, or else builds the previous release.
 pub fn previous(workspace: &Path, target: &Path) -> PathBuf {

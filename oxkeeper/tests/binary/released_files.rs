@@ -41,6 +41,9 @@ releases! {
     v0_7_0 "0.7.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
     v0_8_0 "0.8.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
     v0_9_0 "0.9.0" [data_is_served, backup_is_restored, export_is_imported, members_serve];
+    v0_10_0 "0.10.0" [
+        data_is_served, backup_is_restored, download_is_restored, export_is_imported, members_serve
+    ];
 }
 
 #[test]
@@ -61,6 +64,13 @@ fn backup_is_restored(files: &Path) {
 
     // The backup remains a valid target.
     run(oxkeeper(files).args(["backup", "--from", "data", "--to", "backup", "--once"]));
+}
+
+fn download_is_restored(files: &Path) {
+    let restore = ["restore", "--from", "downloads", "--to", "restored/data", "--keep-sessions"];
+    run(oxkeeper(files).args(restore));
+    let server = start(&files.join("restored"));
+    assert_answers(server.address, files);
 }
 
 fn export_is_imported(files: &Path) {
