@@ -18,11 +18,6 @@ impl Release {
         Some(Self(numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or(0)))
     }
 
-    /// Returns Oxkeeper's own release in a version such as `3.9.6-oxkeeper-0.9.0`.
-    pub(crate) fn parse_oxkeeper(version: &str) -> Option<Self> {
-        Self::parse_zookeeper(version.split_once("-oxkeeper-")?.1)
-    }
-
     /// Returns the value of `oxkeeper.compatibleWith` for this release, if there is one.
     pub(crate) fn compatible_with_value(self) -> Option<ZooKeeperVersion> {
         ZooKeeperVersion::from_release(&self.to_string())

@@ -14,12 +14,6 @@ const BACKUPS: &str = "the AdminServer refuses snapshot and restore unless the c
 const CONSOLE: &str = "the console, its API and top show znodes and clients only on localhost and \
                        to the superuser. If other machines or a proxy need them, set \
                        oxkeeper.console.enabled=true";
-const OPERATIONS: &str = "from other machines, operations such as log_level, move_leader and \
-                          shed_connections need the superuser. With oxkeeper.admin.requireAuth, \
-                          local callers do too";
-
-/// The first release in which an entry in the ACL of `/` does not replace the superuser.
-const FIRST_SUPERUSER_ONLY: Release = Release(0, 10, 0);
 
 /// `reports` is what the running servers have said. Without a ZooKeeper release in it,
 /// `oxkeeper.compatibleWith` is used instead.
@@ -37,14 +31,8 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
         return vec![OPENED];
     }
 
-    let is_reachable = admin.address.is_none_or(|address| !address.is_loopback());
     let had_snapshots = zookeeper >= Some(Release(3, 9, 0))
         && (admin.snapshot.is_enabled() || admin.restore.is_enabled());
-
-    let trusted_acl = reports.replaced_oxkeeper.is_some_and(|it| it < FIRST_SUPERUSER_ONLY);
-    let had_acl_backups = trusted_acl
-        && ([admin.snapshot, admin.restore].contains(&Exposure::Explicit)
-            || admin.snapshot.is_enabled() && admin.requires_auth);
 
     // These options make sense only for callers whom the defaults refuse.
     let has_superuser =
@@ -54,9 +42,8 @@ pub(super) fn warnings(config: &ServerConfig, reports: &ServerReports) -> Vec<&'
     let expects_proxy = !admin.host_names.is_empty();
 
     [
-        (BACKUPS, had_snapshots || had_acl_backups || has_no_backup_user),
+        (BACKUPS, had_snapshots || has_no_backup_user),
         (CONSOLE, admin.console == Exposure::Implicit && expects_proxy),
-        (OPERATIONS, trusted_acl && (is_reachable || expects_proxy || admin.requires_auth)),
     ]
     .into_iter()
     .filter_map(|(warning, applies)| applies.then_some(warning))
@@ -71,8 +58,6 @@ mod tests {
 
     #[test]
     fn callers_that_gain_or_lose_access_are_reported() {
-        let granted = "admin.snapshot.enabled=true\noxkeeper.console.enabled=true\n\
-                       oxkeeper.admin.requireAuth=true";
         for (lines, version, expected) in [
             ("", "3.10.0", &[OPENED][..]),
             ("admin.serverPort=9393", "3.10.0", &[OPENED]),
@@ -83,18 +68,12 @@ mod tests {
             ("", "3.8.4", &[]),
             ("oxkeeper.compatibleWith=3.9", "", &[]),
             ("", "3.9.7-oxkeeper-0.10.0", &[]),
-            ("", "3.9.6-oxkeeper-0.9.0", &[OPERATIONS]),
-            ("admin.serverAddress=127.0.0.1", "3.9.6-oxkeeper-0.9.0", &[]),
-            (granted, "3.9.6-oxkeeper-0.9.0", &[BACKUPS, OPERATIONS]),
             ("admin.snapshot.enabled=false\nadmin.restore.enabled=false", "3.9.7", &[]),
             ("oxkeeper.admin.hostNames=zk1.example.com", "", &[CONSOLE]),
             ("oxkeeper.admin.snapshot.requireAuth=true", "", &[BACKUPS]),
         ] {
-            let reports = ServerReports {
-                replaced: Build::parse(version),
-                replaced_oxkeeper: Release::parse_oxkeeper(version),
-                ..ServerReports::default()
-            };
+            let reports =
+                ServerReports { replaced: Build::parse(version), ..ServerReports::default() };
             assert_eq!(warnings(&load(lines), &reports), expected, "{lines} for {version}");
         }
     }

@@ -33,8 +33,6 @@ pub(crate) struct ServerReports {
     pub oldest: Option<Build>,
     /// The ZooKeeper build of the server to be replaced, or else the newest that responds.
     pub replaced: Option<Build>,
-    /// The oldest Oxkeeper release among the servers that responded.
-    pub replaced_oxkeeper: Option<Release>,
     /// The `conf` output of the server to be replaced, if that responds. It is empty unless the
     /// command is allowed.
     pub own_options: Option<BTreeMap<String, String>>,
@@ -147,7 +145,7 @@ pub(crate) fn refuse_reload_for_unlisted(config: &ServerConfig) -> Option<String
         probe::query_status(&endpoints).map(|(_, info)| info)
     });
     let infos = responses.iter().filter_map(|(sid, info)| Some((*sid, info.as_ref().ok()?)));
-    unlisted::find(&config, &ensemble, &infos.collect()).refusal()
+    unlisted::refusal(&config, &ensemble, &infos.collect())
 }
 
 /// Queries the members in parallel, since each may take until its timeout.
@@ -170,11 +168,8 @@ fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
     let oldest = builds().min();
     let own_build = responses.get(&my_id).and_then(|response| response.as_ref().ok()?.build);
     let replaced = own_build.or_else(|| builds().max());
-    let versions = responses.values().flatten().map(|info| info.version.as_str());
-    let replaced_oxkeeper = versions.filter_map(Release::parse_oxkeeper).min();
 
-    let mut reports =
-        ServerReports { oldest, replaced, replaced_oxkeeper, ..ServerReports::default() };
+    let mut reports = ServerReports { oldest, replaced, ..ServerReports::default() };
     for (sid, response) in responses {
         let Ok(ServerInfo { build, options, health, .. }) = response else {
             reports.silent.push(sid);

@@ -117,7 +117,7 @@ impl<'a> Voters<'a> {
 
         // A vote counts only if both the server and its leader think so.
         let member = leader.members.iter().find(|member| member.sid == id);
-        let is_voter = member.is_some_and(has_vote) && own_vote != Some(false);
+        let is_voter = member.is_some_and(|member| member.has_vote) && own_vote != Some(false);
         Standing { id: Some(id), is_voter: Some(is_voter), lag: member.and_then(lag) }
     }
 
@@ -146,7 +146,7 @@ impl<'a> Voters<'a> {
         // A failed server without an id may be a voter under another name. That is harmless if the
         // leader already reports that voter as out of sync. If there are more such servers than
         // such voters, `in_sync` may include a voter that has failed.
-        let voters = || leader.members.iter().filter(|member| has_vote(member));
+        let voters = || leader.members.iter().filter(|member| member.has_vote);
         let could_be_unidentified =
             |id: &i64| !quorum.in_sync.contains(id) && !failed_ids.contains(id);
         if unidentified.len() > voters().filter(|voter| could_be_unidentified(&voter.sid)).count() {
@@ -220,15 +220,11 @@ fn own_vote(health: &Health) -> Option<bool> {
         return None;
     }
 
-    let is_listed = health.members.iter().any(|member| member.is_self && has_vote(member));
+    let is_listed = health.members.iter().any(|member| member.is_self && member.has_vote);
     let kinds =
         [Kind::NonVoter, Kind::HistoryGap, Kind::VoteWaits, Kind::AwaitingDisk].map(Kind::name);
     let lacks_vote = health.findings.iter().any(|finding| kinds.contains(&finding.kind.as_str()));
     Some(is_listed && !lacks_vote && health.role != "observer")
-}
-
-fn has_vote(member: &Member) -> bool {
-    member.has_vote.unwrap_or(member.role != "observer")
 }
 
 /// Returns the lag of a member in the health of its leader.

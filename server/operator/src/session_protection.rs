@@ -77,11 +77,11 @@ fn unverifiable_sessions(record: Option<KeyRecord>, tree: &Tree) -> Option<Strin
 
 fn predicate(blocker: Blocker) -> &'static str {
     match blocker {
-        Blocker::Old => "runs ZooKeeper, or Oxkeeper before 0.9.0",
-        Blocker::RecentlyOld => "ran ZooKeeper, or Oxkeeper before 0.9.0, until a moment ago",
+        Blocker::Old => "runs ZooKeeper",
+        Blocker::RecentlyOld => "ran ZooKeeper until a moment ago",
         Blocker::CompatibleWith => "has oxkeeper.compatibleWith",
         Blocker::Absent => "has not joined",
         Blocker::NotStored => "has not stored the session key",
-        Blocker::Restarted => "has just started, and waits for any observer of an older release",
+        Blocker::Restarted => "has just started, and waits for any ZooKeeper observer",
     }
 }

@@ -22,9 +22,9 @@ pub struct Health {
     /// The average duration of the log's fsyncs in the last minute; `None` if there were none.
     pub fsync_ms: Option<f64>,
     pub quorum_certificate: Option<QuorumCertificate>,
-    /// `None` without a leader. Oxkeeper 0.8.0 and older do not report it.
+    /// `None` without a leader.
     pub sessions: Option<Sessions>,
-    /// Omitted by a standalone server, and by Oxkeeper 0.9.0 and older.
+    /// Omitted by a standalone server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unlisted: Option<Unlisted>,
     /// Omitted if no backup of this server has succeeded.
@@ -92,7 +92,7 @@ pub struct Sessions {
     pub rollback: Option<Rollback>,
 }
 
-/// Whether clients keep their sessions in a rollback to ZooKeeper or Oxkeeper 0.8.0.
+/// Whether clients keep their sessions in a rollback to ZooKeeper.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rollback {
@@ -133,8 +133,8 @@ pub struct Member {
     /// Whether the election connection to it is open, as it also is to a frozen process.
     pub is_connected: bool,
     pub role: String,
-    /// Whether its vote counts, as far as this server knows. Oxkeeper 0.9.0 does not report it.
-    pub has_vote: Option<bool>,
+    /// Whether its vote counts, as far as this server knows.
+    pub has_vote: bool,
     pub since_ms: i64,
     /// The time of the last message from it, in ms since 1970.
     pub heard_ms: Option<i64>,

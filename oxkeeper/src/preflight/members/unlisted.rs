@@ -1,5 +1,5 @@
-//! Finds the running learners that no voter lists. ZooKeeper and Oxkeeper up to 0.9.0 admit them,
-//! so an upgrade could drop them unannounced.
+//! Finds the running learners that no voter lists. ZooKeeper admits them, so a migration could drop
+//! them unannounced.
 
 use crate::common::security;
 use crate::ensemble::probe::ServerInfo;
@@ -17,22 +17,16 @@ const REMEDY: &str = "list it in a server.N line on the voters, stop it, or set 
 /// The members that have responded.
 type Infos<'a> = BTreeMap<Sid, &'a ServerInfo>;
 
-/// What the leader and the observer masters have reported.
-#[derive(Default)]
-pub(super) struct Found {
-    /// Describes each unlisted learner.
-    learners: BTreeSet<String>,
-    /// The Oxkeeper members that have not revealed their learners.
-    silent: Vec<Sid>,
-}
-
-impl Found {
-    pub(super) fn refusal(&self) -> Option<String> {
-        let learners = Vec::from_iter(self.learners.iter().map(String::as_str)).join(" and ");
-        (!learners.is_empty()).then(|| {
-            format!("no voter lists {learners}, so this configuration would refuse it: {REMEDY}")
-        })
-    }
+/// Names the running learners that this configuration would refuse, if there are any.
+pub(super) fn refusal(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+    infos: &Infos<'_>,
+) -> Option<String> {
+    let learners = Vec::from_iter(find(config, ensemble, infos)).join(" and ");
+    (!learners.is_empty()).then(|| {
+        format!("no voter lists {learners}, so this configuration would refuse it: {REMEDY}")
+    })
 }
 
 /// Returns whether a leader with this configuration refuses learners that it would otherwise admit.
@@ -53,20 +47,11 @@ pub(super) fn warnings(
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     if is_self_refused(config, ensemble, infos) {
-        warnings.push(format!(
-            "no voter lists this server, so Oxkeeper 0.10.0 and later refuse it: {REMEDY}"
-        ));
+        warnings.push(format!("no voter lists this server, so Oxkeeper refuses it: {REMEDY}"));
     }
 
     if are_refused(config, ensemble) {
-        let found = find(config, ensemble, infos);
-        warnings.extend(found.refusal());
-        for sid in found.silent {
-            warnings.push(format!(
-                "cannot tell whether server.{sid} has a learner that no voter lists, because its \
-                 AdminServer is unreachable. If there is one, {REMEDY}"
-            ));
-        }
+        warnings.extend(refusal(config, ensemble, infos));
     }
     warnings
 }
@@ -82,14 +67,14 @@ fn is_self_refused(config: &ServerConfig, ensemble: &EnsembleConfig, infos: &Inf
     let mut voters = infos.iter().filter(|(sid, _)| **sid != me && ensemble.config.is_voter(**sid));
     let may_refuse = |info: &ServerInfo| {
         let health = info.health.as_ref();
-        health.is_some_and(|health| health.unlisted.as_ref().is_none_or(|it| !it.are_admitted))
+        health.is_some_and(|health| health.unlisted.as_ref().is_some_and(|it| !it.are_admitted))
     };
     voters.clone().any(|(_, info)| may_refuse(info))
         && !voters.any(|(_, info)| listed_by(info).contains(&me))
 }
 
-/// Asks the leader and the observer masters for their learners.
-pub(super) fn find(config: &ServerConfig, ensemble: &EnsembleConfig, infos: &Infos<'_>) -> Found {
+/// Asks the leader and the observer masters for their learners, and describes each unlisted one.
+fn find(config: &ServerConfig, ensemble: &EnsembleConfig, infos: &Infos<'_>) -> BTreeSet<String> {
     // The running server's own lines count too, so that removing one is never refused.
     let mut listed: BTreeSet<Sid> = ensemble.config.members.keys().copied().collect();
     for (_, info) in infos.iter().filter(|(sid, _)| ensemble.config.is_voter(**sid)) {
@@ -99,15 +84,14 @@ pub(super) fn find(config: &ServerConfig, ensemble: &EnsembleConfig, infos: &Inf
     let has_masters = ensemble.options.observer_master_port.is_some();
     let has_learners =
         |info: &ServerInfo| info.mode == "leader" || (has_masters && info.mode == "follower");
-    let mut found = Found::default();
+    let mut found = BTreeSet::new();
     for (&sid, &info) in infos.iter().filter(|(_, info)| has_learners(info)) {
         let Some(learners) = Learners::query(config, info, sid == ensemble.my_id) else {
-            found.silent.extend(info.health.is_some().then_some(sid));
             continue;
         };
 
         for id in learners.ids.iter().filter(|id| !listed.contains(id)) {
-            found.learners.insert(format!("server {id}, a learner of server.{sid}"));
+            found.insert(format!("server {id}, a learner of server.{sid}"));
         }
 
         // The servers that are only counted may be listed observers, or listed by another voter.
@@ -118,7 +102,7 @@ pub(super) fn find(config: &ServerConfig, ensemble: &EnsembleConfig, infos: &Inf
             (is_listed_elsewhere || is_observer) && !learners.ids.contains(id)
         };
         if learners.unnamed > listed.iter().filter(may_be_counted).count() {
-            found.learners.insert(format!("one of the learners of server.{sid} (see its log)"));
+            found.insert(format!("one of the learners of server.{sid} (see its log)"));
         }
     }
     found
@@ -143,7 +127,7 @@ struct Learners {
 }
 
 impl Learners {
-    /// Uses `hlth`, or for older servers the AdminServer, or else `mntr`.
+    /// Uses `hlth`, or for ZooKeeper the AdminServer, or else `mntr`.
     fn query(config: &ServerConfig, info: &ServerInfo, is_own: bool) -> Option<Self> {
         if let Some(unlisted) = info.health.as_ref().and_then(|health| health.unlisted.as_ref()) {
             let ids = unlisted.learners.iter().copied().map(Sid).collect();
@@ -159,20 +143,16 @@ impl Learners {
     }
 
     fn ask_admin_server(config: &ServerConfig, info: &ServerInfo, is_own: bool) -> Option<Self> {
-        let own = config.operator.admin.as_ref();
-        let port = match &info.health {
-            Some(health) => health.ports.iter().find(|port| port.purpose == "admin")?.port?,
-            None => own?.port,
-        };
+        let own = config.operator.admin.as_ref()?;
         let mut server = Address::parse(&info.address).ok()?;
-        if let Some(address) = own.and_then(|own| own.address).filter(|it| !it.is_unspecified())
+        if let Some(address) = own.address.filter(|it| !it.is_unspecified())
             && is_own
         {
             server.host = address.to_string();
         }
 
         let security = security::with_own_certificate(config).unwrap_or_default();
-        let admin = AdminServer::find(&server, &AdminPort::new(port, security)).ok()?;
+        let admin = AdminServer::find(&server, &AdminPort::new(own.port, security)).ok()?;
         let observers: Value = admin.command("observers").ok()?;
         let monitor: Value = admin.command("monitor").ok()?;
 

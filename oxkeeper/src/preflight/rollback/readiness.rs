@@ -29,10 +29,9 @@ fn missing_option(server: &Responder, version: ZooKeeperVersion) -> Option<Strin
         return Some(format!("waiting for {name} to serve"));
     };
 
-    // Oxkeeper 0.9.0 reports no version.
     let is_set = sessions.rollback.as_ref().is_some_and(|rollback| {
         let active = rollback.version.as_deref().and_then(ZooKeeperVersion::from_release);
-        active.is_none_or(|active| active <= version)
+        active.is_some_and(|active| active <= version)
     });
     (!is_set).then(|| {
         format!(
@@ -85,6 +84,7 @@ mod tests {
                 keeps_sessions: true,
                 has_snapshot: true,
                 is_set_on_all,
+                version: Some("3.4".to_owned()),
                 ..Rollback::default()
             };
             let sessions = Sessions { rollback: Some(rollback), ..Sessions::default() };

@@ -33,6 +33,7 @@ fn oxkeeper(id: i64, change: impl FnOnce(&mut api::Health)) -> Responses {
         is_self: sid == id,
         state: "up".to_owned(),
         role: role(sid).to_owned(),
+        has_vote: role(sid) != "observer",
         behind: (id == 1 && (2..=5).contains(&sid)).then_some(if sid == 3 { 12 } else { 0 }),
         address: format!("192.0.2.{sid}:2888"),
         ..api::Member::default()
@@ -151,12 +152,11 @@ fn observers_and_unlisted_servers_have_no_vote() {
 
 #[test]
 fn vote_that_does_not_count_is_not_shown_as_yes() {
-    let uncounted = |id| oxkeeper(id, |health| health.members[4].has_vote = Some(false));
+    let uncounted = |id| oxkeeper(id, |health| health.members[4].has_vote = false);
     assert_eq!(standing(vec![uncounted(5)]), "5 no -");
     assert_eq!(standing(vec![healthy(1), uncounted(5)]), "5 no 0");
     assert_eq!(standing(vec![uncounted(1), down(5)]), "5 no 0");
 
-    // Oxkeeper 0.9.0 reports only the finding.
     for kind in ["vote-waits", "history-gap", "awaiting-disk", "non-voter"] {
         let finding = api::Finding { kind: kind.to_owned(), ..api::Finding::default() };
         assert_eq!(standing(vec![oxkeeper(5, |it| it.findings = vec![finding])]), "5 no -");

@@ -1,7 +1,7 @@
 //! Refuses a reload after which this server would refuse a running learner that no voter lists.
 //!
-//! The learner may be connected to any member, and older releases do not pass their learners to the
-//! pre-reload check. So the check asks the members, with the code of `oxkeeper preflight`.
+//! The learner may be connected to any member, so the check asks the members, with the code of
+//! `oxkeeper preflight`.
 
 use oxkeeper_config::ServerConfig;
 use serde_json::Value;
@@ -23,8 +23,7 @@ pub(super) fn are_admitted(config: &ServerConfig) -> bool {
 }
 
 pub(super) fn check(config: &ServerConfig, check_input: &Value) -> Result<(), String> {
-    // Up to 0.9.0, servers admit every learner and omit the field.
-    let were_admitted = check_input["admits_unlisted"] != false;
+    let were_admitted = check_input["admits_unlisted"] == true;
     // A check with a leader repeats one that has passed.
     let is_repeated = !check_input["leader"].is_null();
     let may_have_learners = config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.is_observer);

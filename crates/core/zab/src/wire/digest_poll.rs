@@ -14,12 +14,11 @@ pub(crate) enum PollMessage {
     ConfirmationRequest,
     /// Leader to follower: report your digest after the commits that precede this packet.
     Query,
-    /// Follower to leader: the tree had this digest after that transaction. A follower that does
-    /// not say `is_copy` counts as a witness.
+    /// Follower to leader: the tree had this digest after that transaction.
     Answer { zxid: Zxid, digest: u64, is_copy: bool },
     /// Leader to follower: a quorum has confirmed the leader's digest at this zxid. `agrees` says
-    /// whether the follower had it, too. Only a leader that says `knows_copies` confirms a copy.
-    Verdict { zxid: Zxid, agrees: bool, knows_copies: bool },
+    /// whether the follower had it, too.
+    Verdict { zxid: Zxid, agrees: bool },
     /// Leader to follower: the follower has begun or ceased to differ from the leader, whatever
     /// the poll decides. Only the health checks depend on it.
     Comparison { zxid: Zxid, agrees: bool },
@@ -36,7 +35,6 @@ impl PollMessage {
     /// Reads a DIGEST packet; `None` if it is of an unknown kind.
     pub(crate) fn from_packet(packet: &Packet) -> Option<Self> {
         let zxid = packet.zxid;
-        let is_set = |rest: &[u8]| rest.first().is_some_and(|flag| *flag != 0);
         match packet.data.as_deref()?.split_first()? {
             (&Self::REQUEST, _) => Some(Self::Request),
             (&Self::CONFIRMATION_REQUEST, _) => Some(Self::ConfirmationRequest),
@@ -44,11 +42,9 @@ impl PollMessage {
             (&Self::ANSWER, rest) => {
                 let (digest, rest) = rest.split_first_chunk()?;
                 let digest = u64::from_be_bytes(*digest);
-                Some(Self::Answer { zxid, digest, is_copy: is_set(rest) })
+                Some(Self::Answer { zxid, digest, is_copy: *rest.first()? != 0 })
             }
-            (&Self::VERDICT, [agrees, rest @ ..]) => {
-                Some(Self::Verdict { zxid, agrees: *agrees != 0, knows_copies: is_set(rest) })
-            }
+            (&Self::VERDICT, [agrees, _, ..]) => Some(Self::Verdict { zxid, agrees: *agrees != 0 }),
             (&Self::COMPARISON, [agrees, ..]) => {
                 Some(Self::Comparison { zxid, agrees: *agrees != 0 })
             }
@@ -64,9 +60,8 @@ impl PollMessage {
             Self::Answer { zxid, digest, is_copy } => {
                 (zxid, [&[Self::ANSWER][..], &digest.to_be_bytes(), &[is_copy.into()]].concat())
             }
-            Self::Verdict { zxid, agrees, knows_copies } => {
-                (zxid, vec![Self::VERDICT, agrees.into(), knows_copies.into()])
-            }
+            // Without the last byte, a follower on 0.10.0 would not take its copy as confirmed.
+            Self::Verdict { zxid, agrees } => (zxid, vec![Self::VERDICT, agrees.into(), 1]),
             Self::Comparison { zxid, agrees } => (zxid, vec![Self::COMPARISON, agrees.into()]),
         };
         Packet::with_data(PacketKind::DIGEST, zxid, data.into())
@@ -93,21 +88,17 @@ mod tests {
             PollMessage::Comparison { zxid, agrees: true },
             PollMessage::Answer { zxid, digest: u64::MAX - 1, is_copy: true },
             PollMessage::Answer { zxid, digest: 1, is_copy: false },
-            PollMessage::Verdict { zxid, agrees: true, knows_copies: true },
-            PollMessage::Verdict { zxid, agrees: false, knows_copies: true },
+            PollMessage::Verdict { zxid, agrees: true },
+            PollMessage::Verdict { zxid, agrees: false },
         ] {
             assert_eq!(without_last_bytes(message, 0), Some(message));
-            assert_eq!(without_last_bytes(message, 2), None);
+            assert_eq!(without_last_bytes(message, 1), None);
         }
     }
 
     #[test]
-    fn a_server_that_knows_no_copies_is_a_witness_and_confirms_none() {
-        let zxid = Zxid::new(2, 7);
-        let answer = |is_copy| PollMessage::Answer { zxid, digest: 1, is_copy };
-        let verdict = |knows_copies| PollMessage::Verdict { zxid, agrees: true, knows_copies };
-
-        assert_eq!(without_last_bytes(answer(true), 1), Some(answer(false)));
-        assert_eq!(without_last_bytes(verdict(true), 1), Some(verdict(false)));
+    fn a_verdict_has_the_bytes_that_the_previous_release_reads() {
+        let packet = PollMessage::Verdict { zxid: Zxid::new(2, 7), agrees: false }.to_packet();
+        assert_eq!(packet.data.as_deref(), Some(&[4, 0, 1][..]));
     }
 }

@@ -89,7 +89,7 @@ kinds! {
     /// report: the sessions that no longer have a connection to this learner.
     CLOSED = 1006,
     /// Both ways, with a follower that has [`LearnerInfo::supports_digest_polls`]: a message of a
-    /// digest poll. Leaders before 0.9.0 ignore it.
+    /// digest poll.
     DIGEST = 1007,
     /// Both ways, with a learner that has [`LearnerInfo::supports_session_key`]: a message about
     /// the key of session passwords.
@@ -260,9 +260,9 @@ pub struct LearnerInfo {
     pub supports_probes: bool,
     /// Whether one COMMIT may stand for all proposals up to its zxid, as for Oxkeeper.
     pub supports_cumulative_commits: bool,
-    /// Whether it answers digest polls, as Oxkeeper does from 0.9.0 on if digests are enabled.
+    /// Whether it answers digest polls, as Oxkeeper does if digests are enabled.
     pub supports_digest_polls: bool,
-    /// Whether it knows secret session passwords, as Oxkeeper does from 0.9.0 on.
+    /// Whether it knows secret session passwords, as Oxkeeper does.
     pub supports_session_key: bool,
 }
 

@@ -10,7 +10,7 @@ use oxkeeper_proto::{KeyRecord, Reader, Write as _, Zxid};
 /// Why a server keeps new sessions from getting secret passwords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocker {
-    /// It runs ZooKeeper, or Oxkeeper before 0.9.0.
+    /// It runs ZooKeeper.
     Old,
     /// It was old a moment ago, so an old server may still be reconnecting.
     RecentlyOld,

@@ -181,7 +181,7 @@ fn member(member: &MemberHealth) -> api::Member {
         state: member.presence.as_str().to_owned(),
         is_connected: member.is_connected,
         role: member.role.as_str().to_owned(),
-        has_vote: Some(member.has_vote),
+        has_vote: member.has_vote,
         since_ms: member.since_ms,
         heard_ms: member.last_contact_ms,
         behind: member.lag_txns,

@@ -81,19 +81,17 @@ impl Following {
     ) -> Result<(), RoleEnd> {
         match PollMessage::from_packet(packet) {
             Some(PollMessage::Query) => self.poll.asked = Some(shared.read_digest()),
-            Some(PollMessage::Verdict { zxid, agrees: true, knows_copies }) => {
+            Some(PollMessage::Verdict { zxid, agrees: true }) => {
                 if shared.dispute.is_open() {
                     info!("A quorum confirmed this server's digest at zxid {zxid}");
                 }
                 shared.dispute.record_confirmed(zxid);
-                if knows_copies {
-                    shared.confirm_copy();
-                }
+                shared.confirm_copy();
                 self.poll.has_requested = false;
                 // A later transaction may have mismatched since.
                 return self.check_dispute(shared);
             }
-            Some(PollMessage::Verdict { zxid, agrees: false, .. }) => {
+            Some(PollMessage::Verdict { zxid, agrees: false }) => {
                 shared.dispute.record_outvoted(zxid);
                 if shared.dispute.plan_repair(now_ms, self.epoch) {
                     warn!(

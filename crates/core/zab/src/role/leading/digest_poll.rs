@@ -239,7 +239,7 @@ impl Leading {
                 for (link, digest) in std::mem::take(&mut poll.unjudged) {
                     if self.learners.find(link).is_some() {
                         let agrees = digest == own;
-                        let verdict = PollMessage::Verdict { zxid, agrees, knows_copies: true };
+                        let verdict = PollMessage::Verdict { zxid, agrees };
                         shared.send(link, verdict.to_packet());
                     }
                 }

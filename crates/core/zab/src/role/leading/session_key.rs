@@ -201,7 +201,7 @@ impl Leading {
 
         let reports: Vec<KeyReport> = self.learners.key_reports().collect();
         if let Some(old) = reports.iter().find(|report| report.is_old) {
-            return Some((old.sid, "runs ZooKeeper, or Oxkeeper before 0.9.0"));
+            return Some((old.sid, "runs ZooKeeper"));
         }
 
         let mut others = config.members.keys().copied().filter(|sid| *sid != shared.me());
