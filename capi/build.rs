@@ -1,6 +1,6 @@
-//! Compiles what stable Rust cannot express: a variadic function and weak references.
+//! Compiles what stable Rust cannot express: weak references.
 
-const SOURCES: [&str; 3] = ["src/log_message.c", "src/linked.c", "src/linked_openssl.c"];
+const SOURCES: [&str; 2] = ["src/linked.c", "src/linked_openssl.c"];
 
 fn main() {
     for file in SOURCES.iter().chain(&["src/linked.h"]) {
@@ -9,8 +9,6 @@ fn main() {
 
     cc::Build::new()
         .files(SOURCES)
-        // A log callback may throw a C++ exception, which must unwind through this C code.
-        .flag("-fexceptions")
         // A distribution's CFLAGS may enable LTO. The installer prelinks the static libraries, and
         // that step cannot read LTO objects.
         .flag("-fno-lto")

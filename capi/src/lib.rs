@@ -46,10 +46,10 @@ pub mod vectors;
 pub mod watchers;
 
 /// Defines the exported functions that differ between the two libraries: those that make a handle,
-/// and `log_message`. `$make` is a [`init::MakeEngine`], `$log` a function of [`log::variadic`].
+/// and `log_message`. `$make` is a [`init::MakeEngine`].
 #[macro_export]
 macro_rules! shell {
-    (threaded: $threaded:expr, make: $make:path, log: $log:path) => {
+    (threaded: $threaded:expr, make: $make:path) => {
         /// See `zookeeper.h`.
         ///
         /// # Safety
@@ -83,8 +83,15 @@ macro_rules! shell {
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
             let initialiser = $crate::options::Initialiser::Plain(log_callback);
-            let arguments =
-                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
+            let arguments = $crate::init::InitArguments {
+                host,
+                watcher,
+                timeout_ms,
+                client_id,
+                context,
+                flags,
+                initialiser,
+            };
             // SAFETY: the caller's promise.
             unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
@@ -105,8 +112,15 @@ macro_rules! shell {
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
             let initialiser = $crate::options::Initialiser::Tls(cert);
-            let arguments =
-                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
+            let arguments = $crate::init::InitArguments {
+                host,
+                watcher,
+                timeout_ms,
+                client_id,
+                context,
+                flags,
+                initialiser,
+            };
             // SAFETY: the caller's promise.
             unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
@@ -128,8 +142,15 @@ macro_rules! shell {
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
             let initialiser = $crate::options::Initialiser::Sasl(log_callback, sasl_params);
-            let arguments =
-                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
+            let arguments = $crate::init::InitArguments {
+                host,
+                watcher,
+                timeout_ms,
+                client_id,
+                context,
+                flags,
+                initialiser,
+            };
             // SAFETY: the caller's promise.
             unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
@@ -152,27 +173,35 @@ macro_rules! shell {
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
             let initialiser = $crate::options::Initialiser::Extended { options, error, error_len };
-            let arguments =
-                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
+            let arguments = $crate::init::InitArguments {
+                host,
+                watcher,
+                timeout_ms,
+                client_id,
+                context,
+                flags,
+                initialiser,
+            };
             // SAFETY: the caller's promise.
             unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
 
-        /// See `zookeeper_log.h`. Jumps to the variadic C function with registers and stack
-        /// unchanged, because stable Rust cannot define one.
+        /// See `zookeeper_log.h`.
+        ///
+        /// # Safety
+        /// As for `printf`; both texts may be null.
         #[unsafe(no_mangle)]
-        #[unsafe(naked)]
-        pub unsafe extern "C" fn log_message() {
-            #[cfg(any(target_arch = "x86_64", target_arch = "x86"))]
-            std::arch::naked_asm!("jmp {}", sym $log);
-            #[cfg(any(target_arch = "aarch64", target_arch = "arm"))]
-            std::arch::naked_asm!("b {}", sym $log);
-            #[cfg(any(target_arch = "riscv64", target_arch = "riscv32"))]
-            std::arch::naked_asm!("tail {}", sym $log);
-            #[cfg(target_arch = "s390x")]
-            std::arch::naked_asm!("jg {}", sym $log);
-            #[cfg(target_arch = "powerpc64")]
-            compile_error!("the C library does not support ppc64");
+        pub unsafe extern "C-unwind" fn log_message(
+            callback: $crate::log::LogCallback,
+            level: $crate::log::LevelNumber,
+            line: std::ffi::c_int,
+            function: *const std::ffi::c_char,
+            format: *const std::ffi::c_char,
+            values: ...
+        ) {
+            let log = $crate::log::Log { callback, threaded: $threaded };
+            // SAFETY: the caller's promise.
+            unsafe { log.write_formatted(level, function, line, format, values) }
         }
     };
 }

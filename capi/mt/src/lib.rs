@@ -12,6 +12,5 @@ mod waker;
 
 oxkeeper_capi::shell! {
     threaded: true,
-    make: threads::new_engine,
-    log: oxkeeper_capi::log::variadic::mt
+    make: threads::new_engine
 }

@@ -5,6 +5,5 @@ pub use oxkeeper_capi as capi;
 
 oxkeeper_capi::shell! {
     threaded: false,
-    make: oxkeeper_capi::single_threaded::new_engine,
-    log: oxkeeper_capi::log::variadic::st
+    make: oxkeeper_capi::single_threaded::new_engine
 }

@@ -151,9 +151,8 @@ fn link(
 ) -> Program {
     let directory = TemporaryDirectory::new();
     let path = directory.path.join("program");
-    // `gnu2x` is C23 by the name that GCC 12 knows too, which `cargo xtask test` must work with.
     let (compiler, standard) =
-        if source.ends_with(".cc") { ("g++", "-std=gnu++23") } else { ("gcc", "-std=gnu2x") };
+        if source.ends_with(".cc") { ("g++", "-std=gnu++23") } else { ("gcc", "-std=gnu23") };
     let mut command = Command::new(compiler);
     command.args([standard, "-g", "-Wall", "-Wextra", "-Werror", "-Wno-unused-function"]);
     if threading == Threading::Multi {
