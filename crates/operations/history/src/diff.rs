@@ -1,7 +1,8 @@
 //! Computes a line diff between two versions of a znode's data.
 
-use similar::{ChangeTag, TextDiff};
-use std::time::Duration;
+use similar::algorithms::{Capture, Compact, IdentifyDistinct, Replace, myers};
+use similar::{ChangeTag, DiffOp, group_diff_ops};
+use std::time::{Duration, Instant};
 
 const CONTEXT_LINES: usize = 3;
 /// The time limit of the diff algorithm. After it, the result is still correct, but may not be the
@@ -40,9 +41,8 @@ pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>
         return Some(vec![Line::Removed(before), Line::Added(after)]);
     }
 
-    let compared = TextDiff::configure().timeout(MAX_SEARCH).diff_slices(&old, &new);
     let mut lines = Vec::new();
-    for group in compared.grouped_ops(CONTEXT_LINES) {
+    for group in group_diff_ops(operations(&old, &new), CONTEXT_LINES) {
         if !lines.is_empty() {
             lines.push(Line::Skipped);
         }
@@ -54,6 +54,24 @@ pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>
         }));
     }
     Some(lines)
+}
+
+/// Calls Myers' algorithm directly, because `similar`'s shortcuts would compile all its algorithms.
+fn operations(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
+    let deadline = Instant::now() + MAX_SEARCH;
+    // Numbers compare faster than lines.
+    let numbers = IdentifyDistinct::<u32>::new(old, 0..old.len(), new, 0..new.len());
+
+    let mut hook = Compact::new(Replace::new(Capture::new()), old, new);
+    let Ok(()) = myers::diff_deadline(
+        &mut hook,
+        numbers.old_lookup(),
+        numbers.old_range(),
+        numbers.new_lookup(),
+        numbers.new_range(),
+        Some(deadline),
+    );
+    hook.into_inner().into_inner().into_ops()
 }
 
 #[cfg(test)]
