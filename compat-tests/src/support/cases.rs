@@ -3,7 +3,7 @@
 /// Defines a module with one test for each case.
 ///
 /// Each test calls the function with the case's full name, which suits `Ensemble::new`, followed by
-/// the case's arguments. CI runs the cases that are not ignored.
+/// the case's arguments. An ignored case belongs to a later tier.
 ///
 /// ```text
 /// cases!(kills_lose_no_write, kill_each_member, [

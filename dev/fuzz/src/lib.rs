@@ -1,5 +1,5 @@
 //! The fuzz targets and their invariants: no panic, and memory in proportion to the input.
-//! `cargo xtask fuzz` runs them under libFuzzer.
+//! `tests/corpus.rs` replays their corpus with mutations, and `libfuzzer` searches for new inputs.
 
 #![forbid(unsafe_code)]
 
@@ -8,9 +8,11 @@ mod reload_state;
 mod replies;
 mod security;
 mod session_log;
+mod targets;
 #[path = "../../../crates/security/tls/tests/tls/records/script/mod.rs"]
 mod tls_script;
 mod value;
+mod x509;
 
 pub use reload_state::reload_state;
 pub use security::{
@@ -18,6 +20,7 @@ pub use security::{
     tls, tls_records,
 };
 pub use session_log::session_log;
+pub use targets::{TARGETS, Target};
 pub use value::value;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
@@ -50,6 +53,37 @@ use std::sync::atomic::AtomicUsize;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
+
+/// Returns the function of the target with this name.
+///
+/// # Panics
+/// If there is none.
+pub fn function(name: &str) -> fn(&[u8]) {
+    match name {
+        "certificate" => certificate,
+        "client_frames" => client_frames,
+        "config" => config,
+        "digest_login" => digest_login,
+        "election" => election,
+        "jaas" => jaas,
+        "java_string" => java_string,
+        "kerberos_token" => kerberos_token,
+        "key_store" => key_store,
+        "krb5_conf" => krb5_conf,
+        "log" => log,
+        "quorum_login" => quorum_login,
+        "records" => records,
+        "reload_state" => reload_state,
+        "rules" => rules,
+        "server_replies" => server_replies,
+        "session_log" => session_log,
+        "snapshot" => snapshot,
+        "tls" => tls,
+        "tls_records" => tls_records,
+        "value" => value,
+        _ => panic!("unknown fuzz target {name:?}"),
+    }
+}
 
 /// Memory that any decoder may use in addition to the proportional part.
 const SPARE_BYTES: usize = 64 << 10;
@@ -194,9 +228,14 @@ pub fn config(bytes: &[u8]) {
     }
     let path = std::env::temp_dir().join(format!("oxkeeper-fuzz-{}.cfg", std::process::id()));
     std::fs::write(&path, bytes).expect("a temporary file can be written");
-    let request =
-        config::args::Request { source: config::args::Source::File(path), ..Default::default() };
-    match config::load(&request) {
+    let request = config::args::Request {
+        source: config::args::Source::File(path.clone()),
+        ..Default::default()
+    };
+    let loaded = config::load(&request);
+    std::fs::remove_file(path).expect("a temporary file can be deleted");
+
+    match loaded {
         Ok(loaded) => assert!(loaded.config.tick_time_ms > 0),
         Err(refused) => assert!(!refused.message.is_empty() && refused.exit_code != 0),
     }

@@ -204,6 +204,7 @@ pub fn certificate(bytes: &[u8]) {
         let _ = (certificate.matches_host("localhost"), certificate.matches_host("127.0.0.1"));
     }
     let _ = is_distinguished_name(&String::from_utf8_lossy(bytes));
+    crate::x509::decode(bytes);
 }
 
 /// Users of whom nobody knows the password.

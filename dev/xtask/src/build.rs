@@ -252,15 +252,18 @@ mod tests {
         let rows = |profile: &str| {
             let header = format!("[profile.{profile}.package]");
             let table = manifest.lines().skip_while(|line| *line != header).skip(1);
-            table.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
+            let table = table.take_while(|line| !line.is_empty());
+            table.filter(|line| !line.starts_with('#')).map(str::to_owned).collect::<BTreeSet<_>>()
         };
 
-        let reset = |row: &&str| format!("{} = 3", row.split_once(" = ").unwrap().0);
-        let expected: Vec<String> = rows("release").iter().map(reset).collect();
+        let reset = |row: &String| format!("{} = 3", row.split_once(" = ").unwrap().0);
+        let expected: BTreeSet<String> = rows("release").iter().map(reset).collect();
         assert!(!expected.is_empty());
         assert_eq!(rows(SHIPPED), expected);
+        assert!(manifest.contains("inherits = \"release\"\nopt-level = 3\n"));
         assert_eq!(manifest.matches(r#"inherits = "release""#).count(), 1, "inherit `shipped`");
-        assert!(manifest.contains(r#"package.oxkeeper.strip = "symbols""#), "`small` must strip");
+        // Cargo resets `strip` for a package that has any override.
+        assert!(!manifest.contains("\noxkeeper.opt-level = 3"), "`small` would not strip it");
     }
 
     /// Otherwise CI, the benchmarks and `cargo run --release` would each compile the server again.

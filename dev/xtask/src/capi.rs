@@ -10,7 +10,7 @@ use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 
 use crate::clients;
 use crate::install::Request;
-use crate::prerequisites::{self, C_CLIENT, apt, install_packages};
+use crate::prerequisites::{self, C_CLIENT, apt};
 use crate::process::{cargo, execute};
 
 /// Runs `install-capi`, which takes the options of `install`.
@@ -54,34 +54,9 @@ const UNPACKED: &[&str] = &[
 /// Their directory below the target directory, where `compat-tests` expects them.
 const DEBIAN: &str = "capi-debian";
 
-/// Headers that language bindings need: the program that knows their path, and the package that
-/// contains them.
-const BINDING_HEADERS: &[(&str, &str, &str)] = &[
-    (
-        "node",
-        "console.log(require('path').join(process.execPath, '../../include/node/node.h'))",
-        "libnode-dev",
-    ),
-    (
-        "python3",
-        "import sysconfig; print(sysconfig.get_paths()['include'] + '/Python.h')",
-        "python3-dev",
-    ),
-];
-
 /// Downloads the sources of third-party bindings, which `compat-tests/tests/clients/c_bindings.rs`
 /// compiles.
 pub(crate) fn fetch_bindings() -> Result<(), String> {
-    for (program, script, package) in BINDING_HEADERS {
-        let flag = if *program == "node" { "-e" } else { "-c" };
-        let found = Command::new(program)
-            .args([flag, script])
-            .output()
-            .map_err(|error| format!("{program}: {error}"))?;
-        if !Path::new(String::from_utf8_lossy(&found.stdout).trim()).exists() {
-            install_packages(&[package])?;
-        }
-    }
     let sources = clients::workspace().join("compat-tests/c/bindings");
     let node = clients::directory("capi-node");
     clients::refresh(&node, &sources.join("node/package-lock.json"), || {
@@ -129,7 +104,7 @@ pub(crate) fn fetch_linter() -> Result<(), String> {
     })
 }
 
-pub(crate) fn is_original_unpacked() -> bool {
+fn is_original_unpacked() -> bool {
     let directory = clients::target().join(DEBIAN);
     UNPACKED.iter().chain(&["complete"]).all(|name| directory.join(name).exists())
 }

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::prerequisites::{self, JAVA, KDC, KILL, TLS_TOOLS};
 use crate::process::execute;
 
 /// Downloads the Java client of 3.8, and Curator.
@@ -53,33 +52,6 @@ pub(crate) fn fetch_go() -> Result<(), String> {
 pub(crate) fn fetch_rust() -> Result<(), String> {
     let mut fetch = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     execute(fetch.args(["fetch", "--quiet", "--locked"]).current_dir(sources().join("rust")))
-}
-
-/// Applications that store their state in ZooKeeper, each with its jars and a filter for its tests.
-const APPLICATIONS: [(&str, &str, &str); 4] = [
-    ("hbase", "hbase", "hbase::regions_"),
-    ("hbase-kerberos", "hbase-kerberos", "hbase::secured::"),
-    ("hbase-managed", "hbase-kerberos", "hbase::managed::"),
-    ("kafka", "kafka", "kafka::"),
-];
-
-/// Runs a real system on our servers while some of them end.
-///
-/// # Errors
-/// If something is missing, or the test fails.
-pub(crate) fn real(arguments: &[String]) -> Result<(), String> {
-    let named = |(name, ..): &&(&str, &str, &str)| arguments.len() == 1 && arguments[0] == *name;
-    let Some((name, jars, filter)) = APPLICATIONS.iter().find(named) else {
-        return crate::real::run(arguments.first().map_or("", String::as_str));
-    };
-    prerequisites::install(&[&JAVA, &KDC, &KILL, &TLS_TOOLS])?;
-    fetch_jars(jars, jars, &[])?;
-    if *name == "hbase-kerberos" {
-        prerequisites::fetch_old_release("3.5.10")?;
-    }
-    oxkeeper()?;
-    let arguments = ["clients", filter, "--ignored", "--nocapture", "--test-threads=1"];
-    crate::test::libtest::run(&workspace(), &arguments.map(String::from))
 }
 
 /// Copies the jars listed in `clients/<source>/pom.xml` to the directory `name`, once.

@@ -245,7 +245,6 @@ mod tests {
     fn every_copy_of_the_version_and_its_date_is_current() {
         let copies = [
             ("CHANGELOG.md", format!("\n## {VERSION} ")),
-            ("dev/fuzz/Cargo.toml", format!("\nversion = \"{VERSION}\"")),
             ("packaging/compose/compose.yaml", format!("oxkeeper:{VERSION}\n")),
             ("packaging/helm/oxkeeper/Chart.yaml", format!("\nversion: {VERSION}\n")),
             ("packaging/helm/oxkeeper/Chart.yaml", format!("\nappVersion: \"{VERSION}\"")),

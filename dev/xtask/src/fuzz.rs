@@ -1,6 +1,5 @@
-//! `cargo xtask fuzz [--seconds N] [--seed N] [target...]`: runs the decoders under libFuzzer, as
-//! many targets at once as there are processors. Without a seed libFuzzer draws one.
-//! `dev/fuzz/src/lib.rs` describes the targets and their invariants.
+//! The step `libfuzzer`: runs the targets of `dev/fuzz` under libFuzzer, as many at once as there
+//! are processors. Its arguments are `[--seconds N] [TARGET...]`, and `OXKEEPER_SEED` is its seed.
 //!
 //! Stable Rust accepts LLVM's coverage flags, so neither nightly nor cargo-fuzz is needed, only a
 //! C++ compiler for libFuzzer. New inputs go to `dev/fuzz/target/found`, failing ones to
@@ -9,45 +8,15 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Name of each target, its longest input in bytes, and test vectors that serve as further seeds.
-const TARGETS: &[(&str, u32, &[&str])] = &[
-    ("client_frames", 4096, &[]),
-    ("server_replies", 4096, &[]),
-    ("records", 4096, &[]),
-    (
-        "log",
-        16_384,
-        &["compat-tests/vectors/store/3.9.5-once", "compat-tests/vectors/store/3.9.5-rolled"],
-    ),
-    (
-        "snapshot",
-        16_384,
-        &[
-            "compat-tests/vectors/store/3.9.5-plain",
-            "compat-tests/vectors/store/3.8.0-gz",
-            "compat-tests/vectors/store/3.9.5-snappy",
-        ],
-    ),
-    ("session_log", 2048, &[]),
-    ("reload_state", 2048, &["crates/core/replica/tests/vectors"]),
-    ("config", 4096, &["compat-tests/vectors/config"]),
-    ("java_string", 64, &[]),
-    ("election", 4096, &["crates/core/zab/tests/vectors"]),
-    ("tls", 2048, &[]),
-    ("tls_records", 512, &[]),
-    ("jaas", 2048, &[]),
-    ("rules", 128, &[]),
-    ("krb5_conf", 1024, &[]),
-    ("key_store", 4096, &["crates/security/keystore/tests/stores"]),
-    ("certificate", 2048, &[]),
-    ("digest_login", 1024, &[]),
-    ("quorum_login", 1024, &[]),
-    ("kerberos_token", 2048, &["crates/security/kerberos/tests/tickets"]),
-    ("value", 1024, &["crates/operations/value/tests/vectors"]),
-];
+#[path = "../../fuzz/src/targets.rs"]
+#[expect(unreachable_pub, reason = "the file belongs to a library")]
+mod targets;
 
-/// Default time for each target, as in CI.
-const SECONDS: u32 = 5;
+use targets::{TARGETS, Target};
+
+/// The time for each target in the release check, and in the soak.
+const DEFAULT_SECONDS: u32 = 20;
+const SOAK_SECONDS: u32 = 120;
 
 /// SanitizerCoverage as in cargo-fuzz, without a sanitizer, which finds nothing in safe Rust.
 const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
@@ -66,11 +35,9 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let host = host()?;
     // With an explicit target triple, the flags do not apply to build scripts and macros.
     let built = Command::new("cargo")
-        .args(["build", "--release", "--target", &host])
-        .args(chosen.iter().flat_map(|(name, ..)| ["--bin", name]))
-        .current_dir(&fuzz)
+        .args(["build", "--release", "--target", &host, "--target-dir=../target"])
+        .current_dir(fuzz.join("libfuzzer"))
         .env("RUSTFLAGS", FLAGS)
-        .env_remove("CARGO_TARGET_DIR")
         .status()
         .map_err(|error| format!("cargo: {error}"))?;
     if !built.success() {
@@ -86,7 +53,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     for group in chosen.chunks(cores) {
         let mut running = Vec::new();
         for target in group {
-            running.push((target.0, start(root, &host, target, options)?));
+            running.push((target.name, start(root, &host, target, options)?));
         }
         for (name, mut child) in running {
             let ended = child.wait().map_err(|error| error.to_string())?;
@@ -120,42 +87,32 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
 }
 
-type Target = (&'static str, u32, &'static [&'static str]);
-
 /// How each target runs.
 #[derive(Clone, Copy)]
 struct Options {
     seconds: u32,
     /// 0 lets libFuzzer draw one.
-    seed: u32,
+    seed: u64,
 }
 
-fn parse(arguments: &[String]) -> Result<(Options, Vec<Target>), String> {
-    let mut options = Options { seconds: SECONDS, seed: 0 };
+fn parse(arguments: &[String]) -> Result<(Options, Vec<&'static Target>), String> {
+    let seconds = if oxkeeper_testkit::is_soak() { SOAK_SECONDS } else { DEFAULT_SECONDS };
+    let mut options = Options { seconds, seed: oxkeeper_testkit::seed() };
     let mut chosen = Vec::new();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
-        let mut number = || {
-            rest.next()
-                .and_then(|text| text.parse().ok())
-                .ok_or_else(|| format!("{argument} needs a number"))
-        };
         if argument == "--seconds" {
-            options.seconds = number()?;
-        } else if argument == "--seed" {
-            options.seed = number()?;
+            let seconds = rest.next().and_then(|text| text.parse().ok());
+            options.seconds = seconds.ok_or("--seconds needs a number")?;
         } else {
-            let known = TARGETS.iter().find(|(name, ..)| name == argument);
-            chosen.push(*known.ok_or_else(|| {
-                format!("unknown target {argument}; targets: {}", names().join(", "))
+            let known = TARGETS.iter().find(|target| target.name == argument);
+            chosen.push(known.ok_or_else(|| {
+                let names: Vec<&str> = TARGETS.iter().map(|target| target.name).collect();
+                format!("unknown target {argument}; targets: {}", names.join(", "))
             })?);
         }
     }
-    Ok((options, if chosen.is_empty() { TARGETS.to_vec() } else { chosen }))
-}
-
-fn names() -> Vec<&'static str> {
-    TARGETS.iter().map(|(name, ..)| *name).collect()
+    Ok((options, if chosen.is_empty() { TARGETS.iter().collect() } else { chosen }))
 }
 
 fn host() -> Result<String, String> {
@@ -176,17 +133,19 @@ fn log_of(fuzz: &Path, name: &str) -> PathBuf {
 fn start(
     root: &Path,
     host: &str,
-    (name, max_bytes, seeds): &Target,
+    Target { name, max_bytes, vectors }: &Target,
     Options { seconds, seed }: Options,
 ) -> Result<Child, String> {
     let fuzz = root.join("dev/fuzz");
     let found = fuzz.join("target/found").join(name);
     std::fs::create_dir_all(&found).map_err(|error| format!("{}: {error}", found.display()))?;
-    let mut command = Command::new(fuzz.join("target").join(host).join("release").join(name));
+    let mut command =
+        Command::new(fuzz.join("target").join(host).join("release/oxkeeper-libfuzzer"));
     command
+        .env("OXKEEPER_FUZZ_TARGET", name)
         .arg(&found)
         .arg(fuzz.join("corpus").join(name))
-        .args(seeds.iter().map(|seed| root.join(seed)));
+        .args(vectors.iter().map(|directory| root.join(directory)));
     command
         .arg(format!("-max_total_time={seconds}"))
         .arg(format!("-max_len={max_bytes}"))

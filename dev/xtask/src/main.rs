@@ -32,27 +32,7 @@ type Command = fn(&Path, &[String]) -> Result<(), String>;
 
 /// All commands: name, description, function.
 const COMMANDS: &[(&str, &str, Command)] = &[
-    (
-        "test",
-        "[--remaining | --list | --only STEP...]: runs the quick part of CI; --remaining runs the \
-         rest, which needs Debian 12 and root",
-        test::run,
-    ),
-    (
-        "case",
-        "BINARY::MODULE[::TEST] [--list]: runs black-box tests, also ignored ones, on a debug server",
-        test::case,
-    ),
-    (
-        "run-tests",
-        "BINARY[::MODULE] [argument...]: runs tests by path, without prerequisites or a server build",
-        test::libtest::run,
-    ),
-    (
-        "script",
-        "NAME: compares the protocol scripts whose names contain this text on Java and on Oxkeeper",
-        test::script,
-    ),
+    ("test", "[--list] [NAME...]: runs the quick tests, or any step or test", test::run),
     (
         "sim",
         "SEED [option...]: repeats one run of the simulator, with options of oxkeeper-sim",
@@ -60,8 +40,11 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "prerequisites",
-        "[NAME...]: installs the packages and libraries that the tests need",
-        |_, arguments| prerequisites::run(arguments),
+        "[NAME...]: installs the packages and libraries that CI needs, or the named ones",
+        |_, arguments| match arguments {
+            [] => prerequisites::install(&test::needs_of_ci()),
+            names => prerequisites::install_named(names),
+        },
     ),
     (
         "release-check",
@@ -80,11 +63,6 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[option...]: looks for known vulnerabilities of dependencies, with options of \
          cargo-audit; needs the network",
         dependencies::advisories,
-    ),
-    (
-        "macos",
-        "[option...]: runs cargo check of the program for aarch64-apple-darwin, on any machine",
-        macos::check,
     ),
     (
         "dist",
@@ -126,28 +104,31 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         waits::run,
     ),
     (
-        "real",
-        "hbase | hbase-kerberos | hbase-managed | kafka | spark | flink | clickhouse: runs a real \
-         system on our servers; kubernetes: tests the Helm chart on a one-node cluster",
-        |root, arguments| match arguments {
-            [name, rest @ ..] if name == "kubernetes" => real::kubernetes::run(root, rest),
-            _ => clients::real(arguments),
-        },
-    ),
-    (
         "coverage",
         "runs the simulator's tests and lists the lines that they do not execute",
         coverage::run,
     ),
-    ("fuzz", "[--seconds N] [--seed N] [target...]: fuzzes the decoders", fuzz::run),
     (
         "install-capi",
         "[option...]: the same as `install c-library c-programs`; with --debug also a build for \
          the race detector",
         capi::install,
     ),
+    ("step", "what the steps of `test` call; not for direct use", run_for_step),
     ("jute", "generates code from zookeeper.jute", |root, _| jute::run(root)),
 ];
+
+/// Runs `cargo xtask step NAME`: the commands that only the steps of `cargo xtask test` call.
+fn run_for_step(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let (name, arguments) = arguments.split_first().ok_or("use `cargo xtask test`")?;
+    match name.as_str() {
+        "tests" => test::libtest::run(root, arguments),
+        "libfuzzer" => fuzz::run(root, arguments),
+        "kubernetes" => real::kubernetes::run(root, arguments),
+        "macos" => macos::check(root, arguments),
+        application => real::run(application),
+    }
+}
 
 fn main() -> ExitCode {
     if let Some(code) = coverage::run_as_rustc_wrapper() {
@@ -188,7 +169,7 @@ fn print_help(root: &Path, name: &str, what: &str) -> Result<(), String> {
         "bench" => bench::help(root)?,
         "dist" => println!("{}\n{}", dist::USAGE, build::USAGE),
         "build" | "install" | "install-capi" => println!("{}\n{}", install::USAGE, build::USAGE),
-        "real" => println!("{}", real::kubernetes::USAGE),
+        "test" => println!("{}\n\n{}", test::USAGE, real::kubernetes::USAGE),
         _ => {}
     }
     Ok(())

@@ -1,14 +1,17 @@
 //! What tests need besides Rust, and how it is installed: Debian 12's packages, which takes root,
-//! and downloads below the target directory. Only what is missing is installed.
+//! and downloads below the target directory. Only what is missing is installed. The toolchains are
+//! only checked.
 
 use std::process::Command;
 
-use crate::process::{execute, output, text};
+use crate::process::{execute, output};
 use crate::{capi, clients, secure_c};
 
 pub(crate) mod apt;
+mod toolchains;
 
 pub(crate) use apt::install_packages;
+use toolchains::Toolchain;
 
 /// A prerequisite of tests.
 pub(crate) struct Prerequisite {
@@ -16,6 +19,7 @@ pub(crate) struct Prerequisite {
     pub name: &'static str,
     /// What must be installed before it.
     depends_on: &'static [&'static Prerequisite],
+    toolchains: &'static [Toolchain],
     /// Debian's packages.
     packages: &'static [&'static str],
     /// Downloads or builds the rest, unless it is there.
@@ -32,7 +36,11 @@ struct Optional {
 
 impl Prerequisite {
     const fn packages(name: &'static str, packages: &'static [&'static str]) -> Self {
-        Self { name, depends_on: &[], packages, fetch: || Ok(()), optional: None }
+        Self { name, depends_on: &[], toolchains: &[], packages, fetch: || Ok(()), optional: None }
+    }
+
+    const fn toolchains(name: &'static str, toolchains: &'static [Toolchain]) -> Self {
+        Self { toolchains, ..Self::packages(name, &[]) }
     }
 
     /// Whether its packages can be found on other distributions too.
@@ -53,14 +61,20 @@ impl Prerequisite {
 /// `kill` and `ps`.
 pub(crate) static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
 /// For the C programs of the tests.
-pub(crate) static C_COMPILER: Prerequisite =
-    Prerequisite::packages("c-compiler", &["gcc", "binutils"]);
+pub(crate) static C_COMPILER: Prerequisite = Prerequisite {
+    toolchains: &[toolchains::GCC],
+    ..Prerequisite::packages("c-compiler", &["binutils"])
+};
 /// Also for the C++ programs of the tests, and the engine of the fuzzers.
-pub(crate) static COMPILERS: Prerequisite =
-    Prerequisite::packages("compilers", &["gcc", "g++", "binutils"]);
+pub(crate) static COMPILERS: Prerequisite = Prerequisite {
+    depends_on: &[&C_COMPILER],
+    ..Prerequisite::toolchains("compilers", &[toolchains::GXX])
+};
 /// Namespaces with links that can be cut; Python delays packets on them.
-pub(crate) static NETWORK: Prerequisite =
-    Prerequisite::packages("network", &["iproute2", "iptables", "python3"]);
+pub(crate) static NETWORK: Prerequisite = Prerequisite {
+    toolchains: &[toolchains::PYTHON],
+    ..Prerequisite::packages("network", &["iproute2", "iptables"])
+};
 /// Makes certificates, and speaks HTTPS.
 pub(crate) static TLS_TOOLS: Prerequisite =
     Prerequisite::packages("tls-tools", &["openssl", "curl"]);
@@ -99,12 +113,13 @@ pub(crate) static PACKAGING: Prerequisite = Prerequisite {
 /// Lints Python, and checks its types.
 pub(crate) static PYTHON_TOOLS: Prerequisite = Prerequisite {
     fetch: capi::fetch_linter,
-    ..Prerequisite::packages("python-tools", &["python3-venv"])
+    ..Prerequisite::toolchains("python-tools", &[toolchains::PYTHON])
 };
 /// Builds and lints the examples.
 static EXAMPLES: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS, &GO, &PYTHON_TOOLS],
-    ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config"])
+    toolchains: &[toolchains::CMAKE],
+    ..Prerequisite::packages("examples", &["make", "pkg-config"])
 };
 /// Builds programs for arm64, and runs them.
 pub(crate) static ARM64: Prerequisite = Prerequisite {
@@ -116,15 +131,16 @@ pub(crate) static ARM64: Prerequisite = Prerequisite {
 };
 /// A JDK, and the jars of the reference server, 3.9.6.
 pub(crate) static JDK: Prerequisite = Prerequisite {
-    fetch: || check_jdk().and_then(|()| fetch_reference()),
-    ..Prerequisite::packages("jdk", &["default-jdk-headless", "maven"])
+    fetch: fetch_reference,
+    ..Prerequisite::toolchains("jdk", &[toolchains::JDK, toolchains::JAVA, toolchains::MAVEN])
 };
-/// Both reference servers: 3.9.6, and Debian's 3.8.0 with its scripts.
+/// Both reference servers: 3.9.6, and Debian's 3.8.0 with its scripts. It also installs
+/// Debian's JDK 17, for `jdk_17_program`.
 pub(crate) static JAVA: Prerequisite = Prerequisite {
     depends_on: &[&JDK],
     ..Prerequisite::packages("java", &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless"])
 };
-/// The server of ZooKeeper 3.4.14, the one old release that CI runs.
+/// The server of ZooKeeper 3.4.14.
 pub(crate) static JAVA_3_4: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: || fetch_old_release("3.4.14"),
@@ -160,21 +176,22 @@ pub(crate) static JAVA_CLIENTS: Prerequisite = Prerequisite {
 pub(crate) static KAZOO: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS],
     fetch: clients::fetch_kazoo,
-    ..Prerequisite::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
+    toolchains: &[toolchains::PYTHON],
+    ..Prerequisite::packages("kazoo", &["libkrb5-dev"])
 };
 /// ClickHouse within a Python process.
 pub(crate) static CHDB: Prerequisite = Prerequisite {
     fetch: clients::fetch_chdb,
-    ..Prerequisite::packages("chdb", &["python3-venv"])
+    ..Prerequisite::toolchains("chdb", &[toolchains::PYTHON])
 };
 pub(crate) static NODE: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("node"),
-    ..Prerequisite::packages("node", &["nodejs", "npm"])
+    ..Prerequisite::toolchains("node", &[toolchains::NODE])
 };
 /// The console's formatter, linter and type checker, and the library that controls the browser.
 pub(crate) static CONSOLE_TOOLS: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("console"),
-    ..Prerequisite::packages("console-tools", &["nodejs", "npm"])
+    ..Prerequisite::toolchains("console-tools", &[toolchains::NODE])
 };
 /// For the console's test.
 pub(crate) static BROWSER: Prerequisite = Prerequisite {
@@ -185,33 +202,14 @@ pub(crate) static BROWSER: Prerequisite = Prerequisite {
 pub(crate) static LOGIN_PROXY: Prerequisite =
     Prerequisite::packages("login-proxy", &["nginx", "libnss3-tools"]);
 pub(crate) static GO: Prerequisite =
-    Prerequisite { fetch: clients::fetch_go, ..Prerequisite::packages("go", &["golang-go"]) };
+    Prerequisite { fetch: clients::fetch_go, ..Prerequisite::toolchains("go", &[toolchains::GO]) };
 /// The linearizability checker.
-pub(crate) static PORCUPINE: Prerequisite =
-    Prerequisite { fetch: build_porcupine, ..Prerequisite::packages("porcupine", &["golang-go"]) };
+pub(crate) static PORCUPINE: Prerequisite = Prerequisite {
+    fetch: build_porcupine,
+    ..Prerequisite::toolchains("porcupine", &[toolchains::GO])
+};
 pub(crate) static RUST_CLIENT: Prerequisite =
     Prerequisite { fetch: clients::fetch_rust, ..Prerequisite::packages("rust-client", &[]) };
-/// Debian 12's build of Apache's C library, with its headers. Unpacking it needs no root.
-pub(crate) static APACHE_C_LIBRARY: Prerequisite = Prerequisite {
-    depends_on: &[&C_COMPILER],
-    fetch: || {
-        if !apt::is_debian_12() {
-            return Ok(());
-        }
-        install_packages(&["g++"])?;
-        capi::unpack_original()
-    },
-    optional: Some(Optional {
-        // CI runs as root, and must fail rather than skip the comparison after a failed download.
-        is_available: || {
-            apt::is_debian_12()
-                && (apt::can_install() || capi::is_original_unpacked() && is_in_path("g++"))
-        },
-        skip_reason: "the comparison with Apache's C library is skipped, because it needs Debian \
-                      12 with g++ and current package lists (apt-get update)",
-    }),
-    ..Prerequisite::packages("apache-c-library", &[])
-};
 /// Debian's C client, with its headers and programs.
 pub(crate) static C_CLIENT: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS],
@@ -318,8 +316,13 @@ pub(crate) static HBASE: Prerequisite = Prerequisite {
     ..Prerequisite::packages("hbase", &[])
 };
 
-/// All that CI needs.
-pub(crate) static FOR_CI: &[&Prerequisite] = &[
+#[cfg(test)]
+pub(crate) static NEVER_AVAILABLE: Prerequisite = Prerequisite {
+    optional: Some(Optional { is_available: || false, skip_reason: "nothing is tested" }),
+    ..Prerequisite::packages("kill", &[])
+};
+
+static ALL: &[&Prerequisite] = &[
     &KILL,
     &C_COMPILER,
     &COMPILERS,
@@ -333,9 +336,11 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &PACKAGING,
     &PYTHON_TOOLS,
     &EXAMPLES,
+    &ARM64,
     &JDK,
     &JAVA,
     &JAVA_3_4,
+    &OLD_JAVA,
     &JAVA_3_10,
     &JAVA_CLIENT,
     &JAVA_CLIENTS,
@@ -348,7 +353,6 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &GO,
     &PORCUPINE,
     &RUST_CLIENT,
-    &APACHE_C_LIBRARY,
     &C_CLIENT,
     &SECURE_C_CLIENT,
     &BINDINGS,
@@ -356,23 +360,14 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &ACTIONLINT,
     &ZOOKEEPER_39_SCRIPTS,
     &EXT4,
-];
-
-/// What the release check and the soak need besides.
-static FOR_SOAK: &[&Prerequisite] = &[
-    &ARM64,
-    &KAFKA,
-    &HBASE,
-    &OLD_JAVA,
     &XFS,
     &HUGE_PAGES,
     &MICROMAMBA,
     &CLUSTER_HOST,
     &KUBERNETES,
+    &KAFKA,
+    &HBASE,
 ];
-
-/// Our shell repeats the messages of Java's exceptions, which older JDKs word differently.
-const MIN_JDK: u32 = 17;
 
 const FETCH_ATTEMPTS: u32 = 3;
 
@@ -385,15 +380,12 @@ const REFERENCE: &str = "compat-java/3.9.6";
 const SCRIPTS: &str = "compat-scripts/3.9";
 const LATER_DEBIAN: &str = "trixie";
 
-/// Runs `cargo xtask prerequisites [NAME...]`; without a name, installs all that CI needs.
+/// Runs `cargo xtask prerequisites NAME...`.
 ///
 /// # Errors
 /// An unknown name, or the command that failed.
-pub(crate) fn run(names: &[String]) -> Result<(), String> {
-    if names.is_empty() {
-        return install(FOR_CI);
-    }
-    let all = || FOR_CI.iter().chain(FOR_SOAK).copied();
+pub(crate) fn install_named(names: &[String]) -> Result<(), String> {
+    let all = || ALL.iter().copied();
     let find = |name: &String| {
         all().find(|need| need.name == name).ok_or_else(|| {
             let known: Vec<&str> = all().map(|need| need.name).collect();
@@ -409,6 +401,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
 /// The command that failed, unless the prerequisite is optional.
 pub(crate) fn install(needs: &[&'static Prerequisite]) -> Result<(), String> {
     let needs = in_dependency_order(needs.iter().copied());
+    check_installable(&needs)?;
     install_packages(&packages_of(&needs))?;
     for need in needs {
         match fetch_with_retries(need.name, need.fetch) {
@@ -456,8 +449,9 @@ pub(crate) fn in_dependency_order(
 /// Lets a run fail before its builds, instead of minutes later. `needs` includes the dependencies.
 ///
 /// # Errors
-/// The missing packages, if this process cannot install them.
+/// The missing toolchains, or the missing packages if this process cannot install them.
 pub(crate) fn check_installable(needs: &[&Prerequisite]) -> Result<(), String> {
+    toolchains::check(needs.iter().flat_map(|need| need.toolchains))?;
     apt::check_installable(&packages_of(needs))
 }
 
@@ -477,20 +471,6 @@ pub(crate) fn add_rust_components() -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn check_jdk() -> Result<(), String> {
-    let version = text(Command::new("javac").arg("-version"))?;
-    if is_supported_jdk(&version) {
-        return Ok(());
-    }
-    Err(format!("the tests need JDK {MIN_JDK} or newer in PATH, but found {version:?}"))
-}
-
-/// Reads a version such as `javac 17.0.15`.
-fn is_supported_jdk(version: &str) -> bool {
-    let major = version.split([' ', '.', '-']).find_map(|word| word.parse::<u32>().ok());
-    major.is_some_and(|major| major >= MIN_JDK)
 }
 
 /// Downloads the jars of the reference release.
@@ -626,7 +606,10 @@ mod tests {
     fn prerequisites_are_deduplicated_and_follow_their_dependencies() {
         let ordered = in_dependency_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
         let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
-        assert_eq!(names, ["jdk", "java", "compilers", "c-client", "secure-c-client", "kazoo"]);
+        assert_eq!(
+            names,
+            ["jdk", "java", "c-compiler", "compilers", "c-client", "secure-c-client", "kazoo"]
+        );
     }
 
     #[test]
@@ -644,14 +627,8 @@ mod tests {
     }
 
     #[test]
-    fn old_jdks_are_rejected() {
-        assert!(["javac 17.0.15", "javac 25", "javac 26-ea"].into_iter().all(is_supported_jdk));
-        assert!(!["javac 11.0.30", "javac 1.8.0_402", ""].into_iter().any(is_supported_jdk));
-    }
-
-    #[test]
     fn names_are_unique() {
-        let all = FOR_CI.iter().chain(FOR_SOAK).copied();
+        let all = ALL.iter().copied();
         assert_eq!(in_dependency_order(all.clone()).len(), all.count());
     }
 }

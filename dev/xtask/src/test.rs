@@ -1,111 +1,86 @@
-//! `cargo xtask test`, `release-check`, `soak`, and the commands that run a part of the tests.
+//! `cargo xtask test`, `release-check` and `soak`.
 //!
 //! | module | job |
 //! |---|---|
-//! | `step` | what a step is |
-//! | `checks` | the steps of CI, and their order |
-//! | `black_box` | what each module of `compat-tests/tests` needs |
-//! | `quick` | the black-box tests on the debug server; some belong to plain `cargo xtask test` |
-//! | `crate_tests` | the tests outside `compat-tests` |
-//! | `extended` | the steps that CI omits, shared by the release check and the soak |
-//! | `builds` | the builds that those steps need |
-//! | `release_check` | runs each of those steps once, resumably |
-//! | `journal` | the recorded results of a release check |
+//! | `table` | **every step, with its tier and what it needs** |
+//! | `row` | what a row of that table says, and the step that it makes |
+//! | `commands`, `simulations` | the steps that are no Rust tests |
+//! | `servers` | the builds of the server that a step can test |
+//! | `builds` | the builds that steps wait for |
+//! | `ci` | the order of the tiers `quick` and `ci` |
+//! | `release_check`, `journal` | runs the tier `release` resumably, and records its results |
 //! | `soak` | the long forms of the steps |
-//! | `runner` | runs steps, and reports how they ended |
-//! | `libtest` | selects tests by path, and counts their results |
-//! | `process_group` | the processes of one step |
+//! | `named` | finds the steps for a name on the command line |
+//! | `step`, `runner`, `process_group` | run steps, and report how they ended |
+//! | `libtest`, `test_binaries` | build, list and run the tests of a row |
 //! | `failures` | finds what failed tests have printed |
 
 use std::path::Path;
 use std::process::Command;
 
-use crate::prerequisites;
+use crate::prerequisites::{self, Prerequisite};
 use crate::process::execute;
 
-mod black_box;
 mod builds;
-mod checks;
-mod crate_tests;
-mod extended;
+mod ci;
+mod commands;
 mod failures;
 mod journal;
 pub(crate) mod libtest;
+mod named;
 mod process_group;
-mod quick;
 pub(crate) mod release_check;
+mod row;
 mod runner;
+mod servers;
 mod simulations;
 pub(crate) mod soak;
-mod static_binary;
 mod step;
+mod table;
+pub(crate) mod test_binaries;
 
-/// Runs `cargo xtask test [--remaining | --list | --only STEP...]`. Without options it runs the
-/// quick part of CI, and with `--remaining` the rest.
+pub(crate) const USAGE: &str = "\
+cargo xtask test                     the tier `quick`
+cargo xtask test ci                  the tier `ci`, which needs Debian 12 and root
+cargo xtask test STEP...             these steps, of any tier
+cargo xtask test BINARY[::PATH]...   all tests below these paths, on a debug server
+cargo xtask test NAME -- OPTION...   the same with options for the tests, such as --nocapture
+cargo xtask test --list              each step with its tier
+cargo xtask test --list BINARY[::PATH]
+                                     each test below the path, with its tier and step";
+
+/// Runs `cargo xtask test`; see [`USAGE`].
 ///
 /// # Errors
-/// The steps that failed, or an unknown step.
+/// The steps that failed, or an unknown name.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    match arguments {
-        [] => {
-            prerequisites::add_rust_components()?;
-            runner::run(root, checks::quick())
-        }
-        [option] if option == "--remaining" => {
-            prerequisites::add_rust_components()?;
-            runner::run(root, checks::remaining())
-        }
-        [option] if option == "--list" => {
-            for step in checks::all() {
-                println!("{}", step.name);
-            }
-            Ok(())
-        }
-        [option, names @ ..] if option == "--only" && !names.is_empty() => {
-            runner::run(root, checks::only(names)?)
-        }
-        _ => Err("usage: cargo xtask test [--remaining | --list | --only STEP...]".to_owned()),
-    }
-}
-
-/// Runs `cargo xtask case PATH`: one black-box test, or all below a path, including ignored ones.
-/// It uses the debug server, which builds in a fraction of the time.
-///
-/// # Errors
-/// If the path is unknown, or a test fails.
-pub(crate) fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let [path, options @ ..] = arguments else {
-        return Err("usage: cargo xtask case BINARY::MODULE[::TEST] [--list]".to_owned());
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let separator = arguments.iter().position(|argument| *argument == "--");
+    let (names, options) = match separator {
+        Some(index) => (&arguments[..index], &arguments[index + 1..]),
+        None => (&arguments[..], &[][..]),
     };
-    let Some(module) = black_box::module_of(path) else {
-        let modules: Vec<&str> = black_box::modules().collect();
-        return Err(format!("unknown module in {path:?}; the modules are: {}", modules.join(", ")));
-    };
-    if options.iter().any(|option| option == "--list") {
-        return libtest::run(root, arguments);
-    }
-    let mut step = black_box::with_debug_server(black_box::step(path));
-    step = step.needs(&extended::prerequisites(module));
-    // libtest rejects repeated and conflicting options.
-    if options.iter().any(|option| option.starts_with("--test-threads")) {
-        step = step.without_thread_count();
-    }
-    if !options.iter().any(|option| option == "--ignored" || option == "--include-ignored") {
-        step = step.args(&["--include-ignored"]);
-    }
-    runner::run(root, checks::in_one_lane(vec![step.args(options)]))
-}
 
-/// Runs the scripts in `compat-tests/src/comparisons/scripts` whose names contain this text.
-///
-/// # Errors
-/// If the servers differ, or no name matches.
-pub(crate) fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let [name] = arguments else { return Err("usage: cargo xtask script NAME".to_owned()) };
-    let mut steps = checks::only(&["scripts".to_owned()])?;
-    let scripts = steps.pop().expect("the chosen step follows its builds");
-    steps.push(scripts.args(&["--nocapture"]).env("OXKEEPER_SCRIPT", name));
+    let steps = match (names, options) {
+        (["--list"], []) => {
+            named::list_steps();
+            return Ok(());
+        }
+        (["--list", path] | [path, "--list"], []) => return named::list_tests(root, path),
+        ([] | ["quick"], []) => ci::quick(),
+        (["ci"], []) => ci::remaining(),
+        _ if names.is_empty() || names.iter().any(|name| name.starts_with('-')) => {
+            return Err(format!("usage:\n{USAGE}"));
+        }
+        _ => named::steps(root, names, options)?,
+    };
+    prerequisites::add_rust_components()?;
     runner::run(root, steps)
+}
+
+/// Returns what the steps of CI need.
+pub(crate) fn needs_of_ci() -> Vec<&'static Prerequisite> {
+    ci::quick().into_iter().chain(ci::remaining()).flat_map(|step| step.needs).collect()
 }
 
 /// Repeats one run of the simulator.

@@ -20,13 +20,13 @@ const CREATE_SECRETS: &str = "
     kubectl create secret generic zk-tls --from-file tls.crt,tls.key,ca.crt";
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn backup_is_restored_without_authentication() {
     back_up_and_restore(Release::install("backup", 3));
 }
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn backup_is_restored_with_tls_and_sasl() {
     let namespace = Namespace::new("backup-auth");
     namespace.0.run(CREATE_SECRETS);

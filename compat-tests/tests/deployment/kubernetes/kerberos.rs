@@ -18,7 +18,7 @@ const SECTIONS: [(&str, &str); 4] = [
 ];
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn clients_and_quorum_authenticate_with_kerberos() {
     let namespace = Namespace::new("kerberos");
     let kdc = Kdc::start();

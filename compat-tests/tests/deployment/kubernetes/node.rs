@@ -37,6 +37,6 @@ pub(super) fn assert_sandboxed() {
     let maps_real_root = map.lines().any(|line| line.split_whitespace().nth(1) == Some("0"));
     assert!(
         !maps_real_root && std::os::unix::process::parent_id() == 1,
-        "not in the sandbox: run `cargo xtask real kubernetes`"
+        "not in the sandbox: run `cargo xtask test kubernetes`"
     );
 }

@@ -6,7 +6,7 @@ use crate::kubernetes::volumes;
 const ALL_PODS: &str = "pods --selector statefulset.kubernetes.io/pod-name";
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn pod_restarts_and_a_lost_volume_lose_no_write() {
     let release = Release::install("restart", 3);
     release.check_tools("ip");
@@ -23,7 +23,7 @@ fn pod_restarts_and_a_lost_volume_lose_no_write() {
 }
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn full_restart_forms_a_quorum_with_a_minority_missing() {
     let release = Release::install("minority", 5);
     // If the last two left the voters when they stopped, the remaining pods would have no quorum.

@@ -5,7 +5,7 @@ use crate::kubernetes::release::Release;
 use crate::kubernetes::shell::CLUSTER_WAIT;
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn rollback_blocked_by_a_pod_quota_succeeds_without_hooks() {
     let release = Release::install("rollback-quota", 3);
     let shell = release.shell;

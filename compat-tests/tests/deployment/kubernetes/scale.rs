@@ -3,7 +3,7 @@
 use crate::kubernetes::release::Release;
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn scales_from_three_to_five_and_back() {
     let release = Release::install("scale-five", 3);
     release.scale(5);
@@ -11,7 +11,7 @@ fn scales_from_three_to_five_and_back() {
 }
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn scales_from_three_to_one_and_back() {
     let release = Release::install("scale-one", 3);
     release.scale(1);
@@ -20,7 +20,7 @@ fn scales_from_three_to_one_and_back() {
 
 /// In both steps up, the new and empty servers are a majority of the new size.
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn scales_from_one_to_seven_and_back() {
     let release = Release::install("scale-seven", 1);
     release.scale(3);

@@ -8,7 +8,7 @@ use crate::kubernetes::release::{Namespace, Release};
 const MEMBERS: usize = 5;
 
 #[test]
-#[ignore = "needs `cargo xtask real kubernetes`"]
+#[ignore = "needs `cargo xtask test kubernetes`"]
 fn previous_release_is_upgraded_and_rolled_back() {
     // Beyond three members, a stopping server could leave the voters.
     let arguments = format!("./previous-chart --set members={MEMBERS}");

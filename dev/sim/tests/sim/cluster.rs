@@ -105,7 +105,7 @@ fn power_cuts_during_and_after_repairs_lose_nothing() {
 }
 
 #[test]
-#[ignore = "long: CI runs it"]
+#[ignore = "long"]
 fn long_run_keeps_invariants_and_covers_rare_cases() {
     let count = env_number("OXKEEPER_SEEDS").unwrap_or(SEEDS);
     let first = env_number("OXKEEPER_SEED").unwrap_or(1);

@@ -167,7 +167,7 @@ fn search(mutant: Mutant, invariant: &str) -> Result<u64, String> {
 }
 
 #[test]
-#[ignore = "long: CI runs it"]
+#[ignore = "long"]
 fn simulator_detects_every_mutant() {
     let only = std::env::var("OXKEEPER_MUTANT").ok();
     let selected: Vec<_> = Mutant::ALL
@@ -218,55 +218,55 @@ mod fault_profiles {
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_frequent_client_failovers() {
         assert_profile_passes(Mutant::OwnerForgotten);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_file_loss_kills_and_partitions() {
         assert_profile_passes(Mutant::GapVotes);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_file_loss_and_killed_snapshot_senders() {
         assert_profile_passes(Mutant::SnapKeptInMemory);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_frequent_connection_resets() {
         assert_profile_passes(Mutant::KeptOverSnapshot);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_partitions_and_slow_disks() {
         assert_profile_passes(Mutant::StaleReportCounts);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_when_zookeeper_snapshots_uncommitted_writes() {
         assert_profile_passes(Mutant::SnapshotNotCut);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_frequent_leadership_transfers() {
         assert_profile_passes(Mutant::HandedOverEarly);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_frequent_rollbacks() {
         assert_profile_passes(Mutant::RangeReopened);
     }
 
     #[test]
-    #[ignore = "long: CI runs it"]
+    #[ignore = "long"]
     fn invariants_hold_under_failed_fsyncs_and_power_cuts() {
         assert_profile_passes(Mutant::TailPartlyRewritten);
     }

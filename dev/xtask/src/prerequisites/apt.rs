@@ -1,6 +1,5 @@
 //! Finds out which system packages are missing, and installs them as root on Debian.
 
-use std::fs;
 use std::process::Command;
 
 use super::is_in_path;
@@ -8,16 +7,7 @@ use crate::process::execute;
 
 /// Packages that are not needed if their program has been installed in another way. This is also
 /// how they are found on other distributions.
-const PROGRAMS: &[(&str, &str)] = &[
-    ("binutils", "readelf"),
-    ("default-jdk-headless", "javac"),
-    ("g++", "g++"),
-    ("gcc", "gcc"),
-    ("golang-go", "go"),
-    ("maven", "mvn"),
-    ("nodejs", "node"),
-    ("npm", "npm"),
-];
+const PROGRAMS: &[(&str, &str)] = &[("binutils", "readelf"), ("procps", "ps")];
 
 /// Installs those of Debian's packages that are missing.
 ///
@@ -53,13 +43,6 @@ pub(crate) fn update() -> Result<(), String> {
 
 pub(crate) fn can_install() -> bool {
     rustix::process::geteuid().is_root() && is_in_path("apt-get")
-}
-
-pub(super) fn is_debian_12() -> bool {
-    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    ["ID=debian", "VERSION_CODENAME=bookworm"]
-        .iter()
-        .all(|wanted| release.lines().any(|line| line == *wanted))
 }
 
 fn missing<'a>(packages: &[&'a str]) -> Vec<&'a str> {
@@ -102,9 +85,9 @@ mod tests {
 
     #[test]
     fn advice_names_the_packages_and_their_programs() {
-        let text = advice(&["default-jdk-headless", "maven"]);
-        assert!(text.contains("apt-get install default-jdk-headless maven\n"), "{text}");
-        assert!(text.ends_with("PATH: javac mvn"), "{text}");
-        assert!(advice(&["maven", "zookeeper"]).ends_with("no other distribution"));
+        let text = advice(&["binutils", "procps"]);
+        assert!(text.contains("apt-get install binutils procps\n"), "{text}");
+        assert!(text.ends_with("PATH: readelf ps"), "{text}");
+        assert!(advice(&["procps", "zookeeper"]).ends_with("no other distribution"));
     }
 }

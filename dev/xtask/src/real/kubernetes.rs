@@ -1,4 +1,4 @@
-//! `cargo xtask real kubernetes`: tests the Helm chart and the images on a one-node cluster.
+//! `cargo xtask test kubernetes`: tests the Helm chart and the images on a one-node cluster.
 //!
 //! This module collects the inputs and provides the namespaces. The cluster and the scenarios are
 //! in `compat-tests/tests/deployment/kubernetes`, which runs inside them.
@@ -13,7 +13,8 @@ use crate::clients::target;
 use crate::prerequisites::{self, KUBERNETES};
 use crate::process::{execute, text};
 use crate::stage::{self, StagingDir};
-use crate::test::libtest::TestBinary;
+use crate::test::libtest::BELOW;
+use crate::test::test_binaries::TestBinary;
 pub(crate) use sandbox::Sandbox;
 use sysctls::Sysctls;
 
@@ -24,9 +25,8 @@ mod sysctls;
 pub(crate) mod tools;
 
 pub(crate) const USAGE: &str = "\
-cargo xtask real kubernetes [SCENARIO...] [option...]
+cargo xtask test kubernetes -- [SCENARIO...] [option...]
   SCENARIO                a part of the names of the scenarios to run; without one, all
-  --list                  print the names of the scenarios
   --jobs N                run N scenarios at a time instead of 3
   --program FILE, --static-program FILE, --debug
                           passed to `cargo xtask dist`, which builds the images
@@ -37,7 +37,6 @@ const CHART: &str = "packaging/helm/oxkeeper";
 #[derive(Default)]
 struct Options {
     scenarios: Vec<String>,
-    only_lists: bool,
     jobs: Option<std::num::NonZeroUsize>,
     for_dist: Vec<String>,
     previous_binary: Option<PathBuf>,
@@ -49,10 +48,6 @@ struct Options {
 /// If the host refuses the namespaces, a scenario fails, or a sysctl of the host has changed.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let options = Options::parse(arguments)?;
-    if options.only_lists {
-        println!("{}", scenarios(&build_tests(root)?)?.join("\n"));
-        return Ok(());
-    }
     // Fail before the downloads and builds, which take minutes.
     Sandbox::check_host()?;
     let tests = build_tests(root)?;
@@ -103,7 +98,6 @@ impl Options {
         let (mut options, mut rest) = (Self::default(), arguments.iter());
         while let Some(argument) = rest.next() {
             match argument.as_str() {
-                "--list" => options.only_lists = true,
                 "--jobs" => {
                     let jobs = build::value(argument, &mut rest)?.parse();
                     options.jobs = Some(jobs.map_err(|_| "--jobs needs a positive number")?);
@@ -115,6 +109,11 @@ impl Options {
                 }
                 "--previous-program" => {
                     options.previous_binary = Some(build::path(argument, &mut rest)?);
+                }
+                option if let Some(path) = option.strip_prefix(BELOW) => {
+                    options
+                        .scenarios
+                        .extend(path.split_once("::").map(|(_, name)| name.to_owned()));
                 }
                 flag if flag.starts_with('-') => {
                     return Err(format!("unknown option {flag}; usage: {USAGE}"));
@@ -128,7 +127,8 @@ impl Options {
 
 /// Compiles the scenarios, and returns their binary.
 fn build_tests(root: &Path) -> Result<PathBuf, String> {
-    Ok(TestBinary::build(root, "deployment")?.executable)
+    let mut binaries = TestBinary::build(root, |binary| binary.name == "deployment")?;
+    Ok(binaries.pop().expect("the workspace has this binary").executable)
 }
 
 fn scenarios(tests: &Path) -> Result<Vec<String>, String> {

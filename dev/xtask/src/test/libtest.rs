@@ -1,131 +1,64 @@
-//! Selects tests by their path, and reads libtest's summary.
+//! Runs the tests of a row, and reads libtest's summary.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 
-use serde_json::Value;
+use super::row::Row;
+use super::test_binaries::{TestBinary, is_below};
 
-use crate::process::{cargo, text};
+/// The option that limits a step to the tests below a path.
+pub(crate) const BELOW: &str = "--below=";
 
-/// The test binary of the `compat-tests` library.
-pub(crate) const HARNESS: &str = "oxkeeper_compat_tests";
-
-/// Runs `cargo xtask run-tests BINARY[::MODULE...] [FILTER...] [--OPTION...]`.
-///
-/// libtest's filters match anywhere in a name, so `failover::` would also select
-/// `session_failover::`. This lists the tests first, and then runs them by their exact names.
+/// Runs `cargo xtask step tests STEP [--below=PATH] [--no-run] [ARGUMENT...]`. The other arguments
+/// go to libtest.
 ///
 /// # Errors
-/// If no test matches, or one fails.
+/// If the step has no test, or one fails.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let [path, arguments @ ..] = arguments else {
-        return Err("usage: cargo xtask run-tests BINARY[::MODULE] [argument...]".to_owned());
-    };
-    let (binary, module) = path.split_once("::").unwrap_or((path, ""));
-    let (list_flags, arguments): (Vec<&str>, Vec<&str>) =
-        arguments.iter().map(String::as_str).partition(|argument| *argument == "--list");
-    let tests = TestBinary::build(root, binary)?;
-    let listing = text(tests.command().arg("--list").args(&arguments))?;
-    let names = tests_in(module, &listing);
-    if names.is_empty() {
-        return Err(format!("no test matches {path} {}", arguments.join(" ")));
-    }
-    if !list_flags.is_empty() {
-        for name in names {
-            println!("{binary}::{name}");
-        }
+    let (name, arguments) = arguments.split_first().ok_or("the name of a step is missing")?;
+    let row = Row::find(name).ok_or_else(|| format!("unknown step {name:?}"))?;
+    let below = arguments.iter().find_map(|argument| argument.strip_prefix(BELOW));
+    let mut options: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    options.retain(|option| !option.starts_with(BELOW));
+
+    let binaries = TestBinary::build(root, |binary| {
+        row.looks_in(binary) && below.is_none_or(|path| is_below(path, &binary.name))
+    })?;
+    if options.contains(&"--no-run") {
         return Ok(());
     }
-    // With `--exact`, the filters among the arguments select nothing more.
-    let status = tests.command().args(&arguments).arg("--exact").args(names).status();
-    match status {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(format!("tests of {path} failed")),
-        Err(error) => Err(format!("{binary}: {error}")),
-    }
-}
 
-/// A compiled test binary.
-pub(crate) struct TestBinary {
-    pub executable: PathBuf,
-    package_directory: PathBuf,
-}
+    let mut has_run = false;
+    let mut failed = Vec::new();
+    for binary in binaries {
+        let mut tests = binary.tests(&options)?;
+        tests
+            .retain(|test| row.runs(test) && below.is_none_or(|path| is_below(&test.path(), path)));
+        let Some(first) = tests.first() else { continue };
+        has_run = true;
+        println!("tests of {}", first.binary.name);
 
-impl TestBinary {
-    /// Builds the integration test with this name, or [`HARNESS`].
-    pub(crate) fn build(root: &Path, name: &str) -> Result<Self, String> {
-        // Cargo derives each dependency's features from the selected packages. With `-p` instead
-        // of `--workspace`, it would compile most crates again for each package.
-        let mut build = cargo(root);
-        build.args(["test", "--no-run", "--workspace", "--message-format=json-render-diagnostics"]);
-        build.arg(if name == HARNESS { "--lib".to_owned() } else { format!("--test={name}") });
-        let output = build.stderr(Stdio::inherit()).output();
-        let messages = output.map_err(|error| format!("cargo: {error}"))?.stdout;
-        serde_json::Deserializer::from_slice(&messages)
-            .into_iter::<Value>()
-            .map_while(Result::ok)
-            .filter(|message| {
-                message["target"]["name"] == name && message["profile"]["test"] == true
-            })
-            .find_map(|message| {
-                let manifest = Path::new(message["manifest_path"].as_str()?);
-                let executable = message["executable"].as_str()?.into();
-                Some(Self { executable, package_directory: manifest.parent()?.into() })
-            })
-            .ok_or_else(|| format!("cannot build the test binary {name}"))
+        // With `--exact`, the filters among the options select nothing more. The row has decided
+        // about ignored tests, and libtest rejects a second option for them.
+        let mut command = binary.command();
+        command.args(options.iter().filter(|option| !option.ends_with("-ignored")));
+        command.args(["--include-ignored", "--exact"]).args(tests.iter().map(|test| &test.name));
+        let status = command.status().map_err(|error| format!("{}: {error}", first.binary.name))?;
+        if !status.success() {
+            failed.push(first.binary.name.as_str());
+        }
     }
 
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.executable);
-        command.current_dir(&self.package_directory);
-        command
+    if !has_run {
+        return Err(format!("no test matches {name} {}", arguments.join(" ")));
     }
+    if failed.is_empty() { Ok(()) } else { Err(format!("tests of {} failed", failed.join(", "))) }
 }
 
-/// Returns the listed tests that have this path or are below it. An empty path selects all.
-fn tests_in<'a>(path: &str, listing: &'a str) -> Vec<&'a str> {
-    let prefix = format!("{path}::");
-    let names = listing.lines().filter_map(|line| line.strip_suffix(": test"));
-    names.filter(|name| path.is_empty() || *name == path || name.starts_with(&prefix)).collect()
-}
-
-/// The sums of the `test result:` lines in a step's output.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Totals {
-    pub passed: usize,
-    pub ignored: usize,
-}
-
-impl Totals {
-    pub(crate) fn parse(output: &str) -> Self {
-        let sum = |label: &str| -> usize {
-            let summaries = output.lines().filter(|line| line.starts_with("test result: "));
-            summaries
-                .flat_map(|line| line.split(['.', ';']))
-                .filter_map(|field| field.strip_suffix(label)?.trim().parse::<usize>().ok())
-                .sum()
-        };
-        Self { passed: sum("passed"), ignored: sum("ignored") }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_matches_whole_segments_from_the_start() {
-        let listing = "a::x: test\na::xy: test\nb::a::x: test\nba::x: test\n\n4 tests\n";
-        assert_eq!(tests_in("a", listing), ["a::x", "a::xy"]);
-        assert_eq!(tests_in("a::x", listing), ["a::x"]);
-        assert_eq!(tests_in("", listing).len(), 4);
-        assert!(tests_in("x", listing).is_empty());
-    }
-
-    #[test]
-    fn totals_add_up_the_summaries_of_all_binaries() {
-        let output = "test result: ok. 10 passed; 0 failed; 2 ignored; 0 measured\n7 passed\n\
-                      test result: ok. 1 passed; 0 failed; 3 ignored; finished in 0.5s\n";
-        assert_eq!(Totals::parse(output), Totals { passed: 11, ignored: 5 });
-    }
+/// Returns whether the `test result:` lines in a step's output count a test that has passed.
+pub(super) fn has_passed_test(output: &str) -> bool {
+    let summaries = output.lines().filter(|line| line.starts_with("test result: "));
+    let mut counts = summaries
+        .flat_map(|line| line.split(['.', ';']))
+        .filter_map(|field| field.strip_suffix("passed")?.trim().parse::<usize>().ok());
+    counts.any(|count| count > 0)
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask release-check`: runs each step that CI omits once, and records its result.
+//! `cargo xtask release-check`: runs each step of the tier `release` once, and records its result.
 //!
 //! Steps run one at a time, because each is sized for two cores. A step that has passed or failed
 //! runs again only if it is named: an automatic retry would hide a race.
@@ -13,11 +13,12 @@ use std::time::Instant;
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::extended::{self, PlannedStep, Suite};
 use super::journal::{Journal, Record, Status};
+use super::row::Tier;
 use super::runner::{self, Outcome};
 use super::step::Step;
-use super::{builds, checks};
+use super::table::TABLE;
+use super::{builds, named, servers};
 use crate::build::OMIT_COMMIT;
 use crate::clients::target;
 use crate::prerequisites::Prerequisite;
@@ -46,7 +47,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         [mode, rest @ ..] if mode == "--list" || mode == "--status" => (Some(mode.as_str()), rest),
         _ => (None, arguments),
     };
-    let plan = plan(root);
+    let plan = plan();
     let selection = Selection::parse(&plan, arguments)?;
     if mode == Some("--list") {
         for PlannedStep { part, minutes, step } in &selection.steps {
@@ -69,14 +70,43 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     completion.and(selection.verdict(&journal))
 }
 
+/// A step with its place in the release check.
+#[derive(Clone)]
+struct PlannedStep {
+    part: u8,
+    /// Estimated duration on two cores.
+    minutes: u64,
+    step: Step,
+}
+
+/// Returns the steps by part, without their builds. They test the shipped server.
+fn steps() -> Vec<PlannedStep> {
+    let mut steps = Vec::new();
+    for row in TABLE {
+        let step = || servers::shipped(row.step_on_release_server());
+        match row.tier {
+            Tier::Release { part, minutes } => {
+                steps.push(PlannedStep { part, minutes, step: step() });
+            }
+            Tier::Quick | Tier::Ci if row.uses_debug_server() => {
+                let name = format!("shipped::{}", row.name().replace("::", "-"));
+                steps.push(PlannedStep { part: 1, minutes: 1, step: step().named(&name) });
+            }
+            _ => {}
+        }
+    }
+    steps.sort_by_key(|planned| planned.part);
+    steps
+}
+
 /// Returns all steps, each build before the first step that needs it.
-fn plan(root: &Path) -> Vec<PlannedStep> {
+fn plan() -> Vec<PlannedStep> {
     let mut unplanned = builds::all();
     let mut plan = Vec::new();
-    for mut planned in extended::steps(root, Suite::ReleaseCheck) {
+    for mut planned in steps() {
         // This compiles the dependencies of the test binaries, outside the step's time limit.
-        planned.step.after.push(checks::DEBUG_BUILD);
-        for step in unplanned.extract_if(.., |build| planned.step.after.contains(&&*build.name)) {
+        planned.step.after.push(builds::DEBUG_BUILD.to_owned());
+        for step in unplanned.extract_if(.., |build| planned.step.waits_for(&build.name)) {
             let minutes = builds::minutes(&step.name);
             plan.push(PlannedStep { part: planned.part, minutes, step });
         }
@@ -107,8 +137,8 @@ impl Selection {
             }
             [option, names @ ..] if option == "--only" => {
                 let all = plan.iter().map(|planned| planned.step.clone()).collect();
-                let named = checks::select(all, names)?;
-                steps.retain(|planned| named.iter().any(|step| step.name == planned.step.name));
+                let chosen = named::select(all, names)?;
+                steps.retain(|planned| chosen.iter().any(|step| step.name == planned.step.name));
                 is_repeat = true;
             }
             _ => steps.clear(),
@@ -208,7 +238,7 @@ impl<'a> Check<'a> {
 
     /// Updates the builds that a step needs. Returns `false` if one has failed.
     fn build_for(&mut self, step: &Step, commit: &str) -> Result<bool, String> {
-        for build in self.plan.iter().filter(|build| step.after.contains(&&*build.step.name)) {
+        for build in self.plan.iter().filter(|build| step.waits_for(&build.step.name)) {
             self.run_once(&build.step, commit)?;
             if self.journal.latest(&build.step.name) == Some(Status::Failed) {
                 return Ok(false);
@@ -229,7 +259,7 @@ impl<'a> Check<'a> {
             Some(Outcome::Failed { reason, .. }) => (Status::Failed, reason),
             Some(Outcome::Skipped) => {
                 let reason = step.skip_without.and_then(Prerequisite::skip_reason);
-                (Status::Skipped, reason.unwrap_or("all its tests are ignored").to_owned())
+                (Status::Skipped, reason.unwrap_or_default().to_owned())
             }
             None => return Err(format!("interrupted in {}; run the command again", step.name)),
         };

@@ -2,7 +2,7 @@
 //!
 //! Each step runs once. A second try cannot tell noise from a race in the product, and would hide
 //! the race. After a failed step the run goes on, so that one run shows all failures; only a failed
-//! build or a signal ends it early.
+//! build or lint, or a signal, ends it early.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 
 use super::failures;
-use super::libtest::Totals;
+use super::libtest::has_passed_test;
 use super::process_group::ProcessGroup;
-use super::step::{Lane, Step, Tests};
+use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{self, Prerequisite};
 
@@ -80,7 +80,7 @@ fn add_installation(steps: &mut Vec<Step>, needs: &[&Prerequisite]) {
         return;
     }
     for step in steps.iter_mut().filter(|step| !step.needs.is_empty()) {
-        step.after.push(PREREQUISITES);
+        step.after.push(PREREQUISITES.to_owned());
     }
     let has_lanes = steps.iter().any(|step| step.lane != Lane::Main);
     let names: Vec<&str> = needs.iter().map(|need| need.name).collect();
@@ -99,10 +99,9 @@ fn run_lanes<'a>(
     let mut waiting: Vec<&Step> = steps.iter().collect();
     let mut running: Vec<RunningStep<'a>> = Vec::new();
     let mut ended: Vec<StepResult<'a>> = Vec::new();
-    let has_failed_build = |ended: &[StepResult<'_>]| {
-        ended.iter().any(|other| other.step.is_build && other.has_failed())
-    };
-    while !is_interrupted.load(Ordering::Relaxed) && !has_failed_build(&ended) {
+    let ends_run =
+        |other: &StepResult<'_>| (other.step.is_build || other.step.is_lint) && other.has_failed();
+    while !is_interrupted.load(Ordering::Relaxed) && !ended.iter().any(ends_run) {
         if let Some(index) = next_to_start(&waiting, &running, &ended) {
             let step = waiting.remove(index);
             let unstarted = |outcome| StepResult {
@@ -146,7 +145,7 @@ fn next_to_start(
     running: &[RunningStep<'_>],
     ended: &[StepResult<'_>],
 ) -> Option<usize> {
-    let has_exited = |build: &&str| ended.iter().any(|other| other.step.name == *build);
+    let has_exited = |build: &String| ended.iter().any(|other| other.step.name == *build);
     let mut unfinished = waiting.iter().copied().chain(running.iter().map(|other| other.step));
     let has_background_steps = unfinished.any(|step| step.lane == Lane::IoBound);
     (0..waiting.len()).find(|&index| {
@@ -210,18 +209,15 @@ impl<'a> RunningStep<'a> {
 
         let output = fs::read(&self.log).unwrap_or_default();
         let output = String::from_utf8_lossy(&output);
-        let totals = Totals::parse(&output);
-        let ran_no_test = step.tests != Tests::Unchecked && totals.passed == 0;
-        let may_skip = step.tests == Tests::MayBeIgnored && totals.ignored > 0;
+        let ran_no_test = step.expects_tests && !has_passed_test(&output);
         let failure = match status {
             _ if !is_in_time => Some(format!("killed after {} s", step.timeout.as_secs())),
             Err(error) => Some(error.to_string()),
             Ok(status) if !status.success() => Some(status.to_string()),
-            Ok(_) if ran_no_test && !may_skip => Some("no test ran".to_owned()),
+            Ok(_) if ran_no_test => Some("no test ran".to_owned()),
             Ok(_) => None,
         };
-        let success = if ran_no_test { Outcome::Skipped } else { Outcome::Passed };
-        let outcome = failure.map_or(success, |reason| {
+        let outcome = failure.map_or(Outcome::Passed, |reason| {
             println!("== {} FAILED: {reason}", step.name);
             let reason = format!("{reason}; its output is in {}", self.log.display());
             Outcome::Failed { reason, output: output.to_string() }
@@ -269,9 +265,11 @@ fn report(ended: &[StepResult<'_>], total: Duration, needs: &[&Prerequisite]) ->
         let (seconds, cpu_seconds, name) = (duration.as_secs_f64(), cpu_time.as_secs(), &step.name);
         let _ = writeln!(durations, "{seconds:8.1} s {cpu_seconds:5} s  {label:7}  {name}{lane}");
     }
+    let cpu_time: Duration = ended.iter().map(|other| other.cpu_time).sum();
     let mut text = format!(
-        "== durations and processor times\n{durations}{:8.1} s  total\n",
-        total.as_secs_f64()
+        "== durations and CPU times\n{durations}{:8.1} s {:5} s  total\n",
+        total.as_secs_f64(),
+        cpu_time.as_secs()
     );
     for skip_reason in needs.iter().filter_map(|need| need.skip_reason()) {
         let _ = writeln!(text, "== {skip_reason}");
@@ -371,6 +369,16 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_lint_ends_the_run() {
+        let fixture = Fixture::new();
+        let steps = [Step { is_lint: true, ..shell("lint", "false") }, shell("later", "true")];
+        assert_eq!(
+            fixture.run(&steps).unwrap_err(),
+            "failed: lint; stopped with 1 of 2 steps left"
+        );
+    }
+
+    #[test]
     fn a_step_that_passes_leaves_no_process() {
         let fixture = Fixture::new();
         assert_eq!(fixture.run(&[shell("forgetful", SLEEPER)]), Ok(()));
@@ -421,16 +429,14 @@ mod tests {
 
     #[test]
     fn a_test_step_is_ok_only_if_a_test_ran() {
-        let only_ignored = "test result: ok. 0 passed; 0 failed; 2 ignored;";
-        for (tests, summary, expected) in [
-            (Tests::MayBeIgnored, "", "FAILED"),
-            (Tests::MayBeIgnored, "test result: ok. 0 passed; 0 failed; 0 ignored;", "FAILED"),
-            (Tests::MayBeIgnored, only_ignored, "skipped"),
-            (Tests::Required, only_ignored, "FAILED"),
-            (Tests::Required, "test result: ok. 10 passed; 0 failed; 2 ignored;", "ok"),
+        let none = "test result: ok. 0 passed; 0 failed; 2 ignored;";
+        for (summary, expected) in [
+            ("7 passed", "FAILED"),
+            (none, "FAILED"),
+            (&format!("{none}\ntest result: ok. 10 passed; 0 failed; 2 ignored;"), "ok"),
         ] {
             let fixture = Fixture::new();
-            let steps = [Step { tests, ..shell("step", &format!("echo '{summary}'")) }];
+            let steps = [shell("step", &format!("echo '{summary}'")).expecting_tests()];
             let path = fixture.directory.path();
             let ended = run_lanes(&steps, path, path, &fixture.is_interrupted);
             let report = report(&ended, Duration::ZERO, &[]);

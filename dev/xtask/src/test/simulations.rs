@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::builds::SIMULATOR_BUILD;
-use super::extended::PlannedStep;
+use super::commands::number_of;
 use super::step::Step;
 
 /// Runs the simulator with the arguments that follow.
@@ -11,30 +11,31 @@ pub(super) const COMMAND: &[&str] =
     &["cargo", "run", "--profile=assertions", "-p", "oxkeeper-sim", "--"];
 
 const RELEASE_SEEDS: u64 = 20_000;
-const RELEASE_STEPS: u64 = 4;
+const RELEASE_STEP_SEEDS: u64 = 5_000;
 /// The seeds of releases lie above all that CI or a soak runs.
 const FIRST_RELEASE_SEED: u64 = 10_000_000_000;
+const SOAK_STEP_SEEDS: u64 = 20_000;
 
-pub(super) fn step(name: &str, seeds: Range<u64>) -> Step {
-    let count = seeds.end - seeds.start;
-    Step::new(name, COMMAND).args(&[
-        "--from",
-        &seeds.start.to_string(),
-        "--seeds",
-        &count.to_string(),
-    ])
+/// Returns the step `seeds::N`, whose seeds depend on the version.
+pub(super) fn release_step(name: &str) -> Step {
+    step(name, range(name, first_seed(env!("CARGO_PKG_VERSION")), RELEASE_STEP_SEEDS))
 }
 
-/// Returns the steps of a version's release check. Their names show their seeds.
-pub(super) fn release_steps(version: &str) -> impl Iterator<Item = PlannedStep> {
-    let first = first_seed(version);
-    let count = RELEASE_SEEDS / RELEASE_STEPS;
-    (0..RELEASE_STEPS).map(move |index| {
-        let from = first + index * count;
-        let name = format!("seeds::{from}-{}", from + count - 1);
-        let step = step(&name, from..from + count).after(&[SIMULATOR_BUILD]);
-        PlannedStep { part: 6, minutes: 10, step }
-    })
+/// Returns the step `random-seeds::N`, whose seeds depend on `OXKEEPER_SEED`.
+pub(super) fn soak_step(name: &str) -> Step {
+    step(name, range(name, oxkeeper_testkit::seed(), SOAK_STEP_SEEDS))
+}
+
+fn range(name: &str, first: u64, count: u64) -> Range<u64> {
+    let from = first + (number_of(name) - 1) * count;
+    from..from + count
+}
+
+fn step(name: &str, seeds: Range<u64>) -> Step {
+    let count = seeds.end - seeds.start;
+    Step::new(name, COMMAND)
+        .args(&["--from", &seeds.start.to_string(), "--seeds", &count.to_string()])
+        .after(&[SIMULATOR_BUILD])
 }
 
 /// Only the version decides the seeds, so that nobody can replace a range that fails.
@@ -49,21 +50,17 @@ fn first_seed(version: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test::table::TABLE;
     use std::collections::HashSet;
 
     #[test]
-    fn each_version_runs_20_000_seeds_of_its_own_and_prints_them() {
+    fn each_version_runs_20_000_seeds_of_its_own() {
         let mut seeds = HashSet::new();
         for version in ["0.8.0", "0.8.1", "0.9.0", "0.10.0", "1.0.0"] {
             let before = seeds.len();
-            for PlannedStep { step, .. } in release_steps(version) {
-                let [.., from, _, count] = &step.command[..] else { panic!("{}", step.name) };
-                let number =
-                    |text: &std::ffi::OsStr| text.to_str().unwrap().parse::<u64>().unwrap();
-                let range = number(from)..number(from) + number(count);
-
-                assert_eq!(step.name, format!("seeds::{}-{}", range.start, range.end - 1));
-                seeds.extend(range);
+            let names = TABLE.iter().map(|row| row.name());
+            for name in names.filter(|name| name.starts_with("seeds::")) {
+                seeds.extend(range(&name, first_seed(version), RELEASE_STEP_SEEDS));
             }
             assert_eq!(seeds.len() - before, 20_000, "{version}");
         }

@@ -22,17 +22,6 @@ pub(super) enum Lane {
     CpuBound,
 }
 
-/// What a step's output must say about tests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tests {
-    /// Only the exit code counts.
-    Unchecked,
-    /// The step fails if it selects no test, and is skipped if all its tests are ignored.
-    MayBeIgnored,
-    /// The step fails unless a test passes.
-    Required,
-}
-
 /// A command of a run.
 #[derive(Clone)]
 pub(super) struct Step {
@@ -44,13 +33,16 @@ pub(super) struct Step {
     pub timeout: Duration,
     /// What must be installed before it starts.
     pub needs: Vec<&'static Prerequisite>,
-    /// Builds that must have ended before it starts.
-    pub after: Vec<&'static str>,
+    /// The builds and lints that must have ended before it starts.
+    pub after: Vec<String>,
     /// Whether it starts only when [`Lane::IoBound`] has nothing left to do.
     pub runs_alone: bool,
     /// Whether other steps use what it makes, so that its failure ends the run.
     pub is_build: bool,
-    pub tests: Tests,
+    /// Whether it checks the source. Its failure ends the run too.
+    pub is_lint: bool,
+    /// Whether it fails unless its output shows that a test has passed.
+    pub expects_tests: bool,
     /// A prerequisite that not every machine can get. Without it the step is skipped.
     pub skip_without: Option<&'static Prerequisite>,
 }
@@ -67,7 +59,8 @@ impl Step {
             after: Vec::new(),
             runs_alone: false,
             is_build: false,
-            tests: Tests::Unchecked,
+            is_lint: false,
+            expects_tests: false,
             skip_without: None,
         }
     }
@@ -80,13 +73,13 @@ impl Step {
         Self::new(name, &[&*PROGRAM]).args(arguments)
     }
 
-    /// Runs the tests of a binary, or of `BINARY::MODULE`. Further arguments go to libtest.
-    pub(super) fn tests(name: &str, path: &str) -> Self {
-        Self::xtask(name, &["run-tests", path]).expecting_tests()
+    /// A command of this program that only steps call.
+    pub(super) fn internal(name: &str, arguments: &[&str]) -> Self {
+        Self::xtask(name, &["step"]).args(arguments)
     }
 
     pub(super) fn expecting_tests(self) -> Self {
-        Self { tests: Tests::MayBeIgnored, ..self }
+        Self { expects_tests: true, ..self }
     }
 
     pub(super) fn named(self, name: &str) -> Self {
@@ -114,9 +107,13 @@ impl Step {
         self
     }
 
-    pub(super) fn after(mut self, builds: &[&'static str]) -> Self {
-        self.after.extend(builds);
+    pub(super) fn after(mut self, builds: &[&str]) -> Self {
+        self.after.extend(builds.iter().map(|build| (*build).to_owned()));
         self
+    }
+
+    pub(super) fn waits_for(&self, name: &str) -> bool {
+        self.after.iter().any(|earlier| earlier == name)
     }
 
     pub(super) fn skip_without(self, need: &'static Prerequisite) -> Self {
@@ -139,6 +136,6 @@ impl Step {
     /// black box have timers to keep.
     pub(super) fn at_idle_priority(mut self) -> Self {
         self.command.splice(0..0, ["nice", "-n", "19"].map(OsString::from));
-        self.lane(Lane::CpuBound)
+        self
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use oxkeeper_testkit::wait_until;
 
 use super::*;
-use crate::clients::workspace;
+use crate::prerequisites::NEVER_AVAILABLE;
 
 /// A repository whose steps are shell scripts. Each invocation reads the results from the disk.
 struct Fixture {
@@ -114,11 +114,12 @@ fn a_failed_build_blocks_only_its_steps_even_if_they_passed_before() {
 
 #[test]
 fn a_skipped_step_is_reported_and_stays_due() {
-    let step = shell("one", "echo 'test result: ok. 0 passed; 1 ignored;'").expecting_tests();
+    let step = Step { skip_without: Some(&NEVER_AVAILABLE), ..shell("one", "true") };
     let fixture = Fixture::new([(1, step)]);
-    assert_eq!(fixture.run(""), ("one".into(), true));
+    assert_eq!(fixture.run(""), ("".into(), true));
     fixture.assert_reported(&["0 passed, 0 failed, 1 skipped"]);
-    assert_eq!(fixture.run(""), ("one".into(), true));
+    assert_eq!(fixture.run(""), ("".into(), true));
+    fixture.assert_reported(&["repeated", "skipped", "nothing is tested"]);
 }
 
 #[test]
@@ -131,8 +132,8 @@ fn a_step_fails_at_its_time_limit() {
 
 #[test]
 fn invalid_arguments_corrupt_results_and_a_second_invocation_are_rejected() {
-    let plan = plan(&workspace());
-    for arguments in ["--part", "--part 0", "--part 8", "--part x", "--only", "--only x", "1"] {
+    let plan = plan();
+    for arguments in ["--part", "--part 0", "--part 9", "--part x", "--only", "--only x", "1"] {
         assert!(select(&plan, arguments).is_err(), "{arguments}");
     }
     let directory = tempfile::tempdir().unwrap();
@@ -145,13 +146,29 @@ fn invalid_arguments_corrupt_results_and_a_second_invocation_are_rejected() {
 #[test]
 fn the_plan_has_each_step_once_after_its_builds_and_within_the_limits() {
     let mut names = HashSet::new();
-    let mut totals = [0; 7];
-    for PlannedStep { part, minutes, step } in plan(&workspace()) {
-        assert!(step.after.iter().all(|build| names.contains(*build)), "{}", step.name);
+    let mut totals = [0; 8];
+    for PlannedStep { part, minutes, step } in plan() {
+        assert!(step.after.iter().all(|build| names.contains(build)), "{}", step.name);
         assert!(minutes < MAX_STEP_MINUTES, "{}", step.name);
         assert_eq!(step.timeout.as_secs(), MAX_STEP_MINUTES * 60);
         assert!(names.insert(step.name));
         totals[usize::from(part) - 1] += minutes;
     }
     assert!(totals.iter().all(|total| *total <= MAX_PART_MINUTES), "{totals:?}");
+}
+
+#[test]
+fn the_plan_has_its_tier_and_repeats_the_debug_steps_on_the_shipped_server() {
+    let plan = plan();
+    assert!(plan.iter().all(|planned| planned.step.name != builds::RELEASE_BUILD));
+
+    for row in TABLE {
+        let command = row.step().command;
+        let planned = plan.iter().find(|planned| planned.step.command == command);
+        let is_due = matches!(row.tier, Tier::Release { .. }) || row.uses_debug_server();
+        assert_eq!(planned.is_some(), is_due, "{}", row.name());
+        if row.uses_debug_server() {
+            assert!(planned.unwrap().step.waits_for(builds::SHIPPED_BUILD));
+        }
+    }
 }

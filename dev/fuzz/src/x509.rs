@@ -1,8 +1,5 @@
-//! See `oxkeeper_fuzz::certificate`. The input also goes to AWS-LC, as a peer's certificate and as
-//! a file of revocation lists. The fuzzer sees no coverage inside that library, so this mainly
-//! tests our calls of it.
-
-#![no_main]
+//! Gives the input to AWS-LC, as a peer's certificate and as a file of revocation lists. libFuzzer
+//! sees no coverage inside that library, so this mainly tests our calls of it.
 
 use oxkeeper_x509::{Certificate, Hash, SignatureMethod, validate};
 use std::sync::LazyLock;
@@ -17,8 +14,7 @@ static CA: LazyLock<Certificate> = LazyLock::new(|| {
     Certificate::from_der(store.trusted[0].der()).expect("a certificate")
 });
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    oxkeeper_fuzz::certificate(bytes);
+pub(crate) fn decode(bytes: &[u8]) {
     if let Some(peer) = Certificate::from_peer_der(bytes) {
         let _ = (peer.subject(), CA.conflicts_with_key_id_in(&peer));
         if validate(&[&peer, &CA], NOW).is_ok() {
@@ -41,4 +37,4 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         let _ = list.is_signed_by(&CA.key().expect("a key"));
         assert!(!list.is_revoked(&CA) || list.has_issuer(&CA));
     }
-});
+}
