@@ -133,14 +133,20 @@ async fn plain(client: &Client) {
         CreateMode::Container,
     ] {
         let path = format!("/z/{mode:?}-");
-        print_result(&path, client.create(&path, b"x", &mode.with_acls(Acls::anyone_all())).await, created);
+        print_result(
+            &path,
+            client.create(&path, b"x", &mode.with_acls(Acls::anyone_all())).await,
+            created,
+        );
     }
     let ttl =
         CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_secs(3600));
     print_result("ttl", client.create("/z/ttl", b"", &ttl).await, created);
     print_result("below an ephemeral", client.create("/z/Ephemeral-/x", b"", &open).await, created);
     plainly("mkdir", client.mkdir("/z/a/b", &open).await);
-    print_result("stat", client.check_stat("/z/ttl").await, |s| s.as_ref().map_or("none".into(), stat));
+    print_result("stat", client.check_stat("/z/ttl").await, |s| {
+        s.as_ref().map_or("none".into(), stat)
+    });
     print_result("stat of nothing", client.check_stat("/none").await, |s| {
         s.as_ref().map_or("none".into(), stat)
     });
@@ -151,7 +157,9 @@ async fn plain(client: &Client) {
     print_result("set", client.set_data("/z", b"two", Some(0)).await, stat);
     print_result("set wrong version", client.set_data("/z", b"two", Some(0)).await, stat);
     print_result("list", client.list_children("/z").await, |names| sorted(names));
-    print_result("children", client.get_children("/z").await, |(names, s)| sorted(names) + &stat(s));
+    print_result("children", client.get_children("/z").await, |(names, s)| {
+        sorted(names) + &stat(s)
+    });
     print_result("children of nothing", client.list_children("/none").await, |names| sorted(names));
     plainly("descendants", client.count_descendants_number("/z").await);
     print_result("ephemerals", client.list_ephemerals("/z").await, |names| sorted(names));
