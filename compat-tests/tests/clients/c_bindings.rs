@@ -47,14 +47,6 @@ fn node_headers() -> PathBuf {
         .expect("node.h: run `cargo xtask prerequisites`")
 }
 
-/// Returns the addon's source, adapted to Node.js 26. It passes `v8::DEFAULT`, which V8 14 has
-/// removed. Empty braces are the same value in every version.
-fn node_addon_source(sources: &Path) -> String {
-    let source = std::fs::read_to_string(sources.join("node-zk.cpp")).expect("the addon's source");
-    assert!(source.contains(", DEFAULT, "), "the addon no longer needs this patch");
-    source.replace(", DEFAULT, ", ", {}, ")
-}
-
 /// Builds the addon as its own build does, but with our client: once from the archive, and once
 /// with the shared library, which Debian's can replace.
 #[test]
@@ -62,8 +54,6 @@ fn node_addon_behaves_the_same_with_both_libraries() {
     let modules = binding_source("capi-node").join("node_modules");
     let directory = TemporaryDirectory::new();
     let sources = modules.join("zookeeper/src");
-    let patched = directory.path.join("addon.cpp");
-    std::fs::write(&patched, node_addon_source(&sources)).expect("written");
 
     let object = directory.path.join("addon.o");
     let mut compile = Command::new("g++");
@@ -78,7 +68,8 @@ fn node_addon_behaves_the_same_with_both_libraries() {
     ]);
     compile.arg("-I").arg(node_headers()).arg("-I").arg(modules.join("nan"));
     compile.arg("-I").arg(Implementation::Oxkeeper.headers(Threading::Single));
-    output(compile.arg("-I").arg(sources).arg(patched).arg("-o").arg(&object));
+    compile.arg("-I").arg(&sources).arg(sources.join("node-zk.cpp"));
+    output(compile.arg("-o").arg(&object));
 
     let mut transcripts = Vec::new();
     let archive = archive(Threading::Single);
