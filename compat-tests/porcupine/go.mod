@@ -1,6 +1,5 @@
 module oxkeeper/porcupine
 
-// The version of Debian 12, with which plain `cargo xtask test` must work.
-go 1.19
+go 1.27
 
 require github.com/anishathalye/porcupine v1.3.1
