@@ -1,6 +1,6 @@
-//! `cargo xtask real spark|flink|clickhouse`: runs a system on three of our servers and kills the
-//! one that leads with SIGKILL. The system knows only the other two, and must not notice. CI does
-//! not run this.
+//! The tests `spark`, `flink` and `clickhouse` of `cargo xtask test`. Each runs that system on three
+//! of our servers and kills the leader with SIGKILL. The system knows only the other two, and must
+//! not notice.
 //!
 //! `OXKEEPER_REAL_SERVER` may name another command that starts a ZooKeeper server; it gets zoo.cfg
 //! as its argument.
@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::launcher::{Ensemble, LOOPBACK_ONLY, Process};
-use oxkeeper_testkit::{ChildGuard, Wait, jdk_17_program};
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 mod clickhouse;
 mod flink;
@@ -37,11 +37,7 @@ pub(crate) fn run(name: &str) -> Result<(), String> {
         "spark" => spark::run,
         "flink" => flink::run,
         "clickhouse" => clickhouse::run,
-        _ => {
-            return Err("usage: cargo xtask real \
-                        hbase|hbase-kerberos|hbase-managed|kafka|spark|flink|clickhouse|kubernetes"
-                .to_owned());
-        }
+        _ => return Err(format!("unknown system {name:?}; there are: spark, flink, clickhouse")),
     };
     let scratch = std::env::temp_dir().join(format!("oxkeeper-real-{name}-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
@@ -141,7 +137,7 @@ fn java_program(
     let source = crate::clients::sources().join(name).join(format!("src/{class}.java"));
     let jars = format!("{}/*", crate::clients::directory(name).display());
     crate::process::execute(
-        Command::new(jdk_17_program("javac"))
+        Command::new("javac")
             .arg("-nowarn")
             .arg("-d")
             .arg(&classes)
@@ -158,7 +154,7 @@ fn java_program(
 
 /// The command that runs a class of the system whose jars are in this directory.
 fn java(name: &str, options: &[&str]) -> Command {
-    let mut command = Command::new(jdk_17_program("java"));
+    let mut command = Command::new("java");
     command
         .args([
             "-XX:+UseSerialGC",

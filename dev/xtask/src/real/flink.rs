@@ -1,4 +1,4 @@
-//! Flink 1.20, whose dispatcher, resource manager and job master are elected through ZooKeeper. A
+//! Flink, whose dispatcher, resource manager and job master are elected through ZooKeeper. A
 //! leader that loses its connection gives up its role, and the job restarts from a checkpoint.
 //! The job is `compat-tests/clients/flink/src/Job.java`.
 
@@ -11,7 +11,7 @@ pub(super) fn run(
     hosts: &str,
     kill_leader: &mut dyn FnMut() -> Result<(), String>,
 ) -> Result<(), String> {
-    crate::prerequisites::install(&[&crate::prerequisites::JAVA])?;
+    crate::prerequisites::install(&[&crate::prerequisites::JDK])?;
     crate::clients::fetch_jars("flink", "flink", &[])?;
     let opened = [
         "--add-opens",

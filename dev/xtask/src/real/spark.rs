@@ -1,4 +1,4 @@
-//! Spark 3.5 as a standalone cluster: two masters that are elected through ZooKeeper, a worker, and
+//! Spark as a standalone cluster: two masters that are elected through ZooKeeper, a worker, and
 //! an application. A master that loses its connection loses its leadership and ends. The
 //! application is `compat-tests/clients/spark/src/Load.java`.
 
@@ -8,7 +8,7 @@ use std::process::Command;
 
 use super::{free_port, java, java_program, log_path, run_client, spawn, wait_until};
 
-/// Packages that Spark accesses by reflection, which Java 17 must be told to allow.
+/// Packages that Spark accesses by reflection, which the JVM must be told to allow.
 const ADD_OPENS: &[&str] = &[
     "--add-opens=java.base/java.lang=ALL-UNNAMED",
     "--add-opens=java.base/java.lang.invoke=ALL-UNNAMED",
@@ -32,7 +32,7 @@ const REVOKED: &str = "Leadership has been revoked";
 fn home_of(command: &mut Command, scratch: &Path) {
     command
         .env("SPARK_HOME", scratch.join("home"))
-        .env("SPARK_SCALA_VERSION", "2.12")
+        .env("SPARK_SCALA_VERSION", "2.13")
         .env("SPARK_LOCAL_IP", "127.0.0.1");
 }
 
@@ -41,7 +41,7 @@ pub(super) fn run(
     hosts: &str,
     kill_leader: &mut dyn FnMut() -> Result<(), String>,
 ) -> Result<(), String> {
-    crate::prerequisites::install(&[&crate::prerequisites::JAVA])?;
+    crate::prerequisites::install(&[&crate::prerequisites::JDK])?;
     crate::clients::fetch_jars("spark", "spark", &[])?;
     let home = scratch.join("home");
     let jars = std::path::absolute(crate::clients::directory("spark"))
