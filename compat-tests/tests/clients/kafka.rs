@@ -1,6 +1,6 @@
 //! Runs Kafka's brokers, which store their cluster in ZooKeeper, while the members of the ensemble
 //! are replaced by ours and its leader and a broker are killed. No message is lost, and no broker
-//! loses its session. `cargo xtask real kafka` downloads Kafka and runs this.
+//! loses its session. `cargo xtask test clients::kafka` downloads Kafka and runs this.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ fn java(directory: &Path, heap: &str, class: &str) -> Command {
     let jars = target_directory().join("clients/kafka");
     assert!(
         jars.join("made-from").exists(),
-        "{} is missing: cargo xtask real kafka",
+        "{} is missing: run `cargo xtask test clients::kafka`",
         jars.display()
     );
     let mut command = jdk_command("java");
@@ -167,7 +167,7 @@ fn registration(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
 }
 
 #[test]
-#[ignore = "two brokers, and a JVM for each command; part of the release check"]
+#[ignore = "needs Kafka: cargo xtask test clients::kafka"]
 fn brokers_survive_the_replacement_of_their_ensemble() {
     let mut ensemble = Ensemble::new("under Kafka", &Plan::new(&[Subject::Java38; 3], &[]));
     ensemble.start_all();
