@@ -1,7 +1,6 @@
-//! Runs HBase 2.6: two masters and two region servers on a local directory and one server of ours,
-//! the same on three members that are reloaded, and a cluster with Kerberos on a secure HDFS.
-//! `cargo xtask real` with `hbase`, `hbase-kerberos` or `hbase-managed` downloads what these need
-//! and runs them; CI does not.
+//! Runs HBase 2 and 3: two masters and two region servers on a local directory and one server of
+//! ours, the same on three members that are reloaded, and a cluster with Kerberos on a secure HDFS.
+//! `cargo xtask test clients::hbase` downloads what these need and runs them.
 //!
 //! `OXKEEPER_ENSEMBLE_SUBJECT` runs them on Java's server, for comparison.
 
@@ -13,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use cluster::{Cluster, Settings, settings};
+use cluster::{Cluster, Release, Settings, settings};
 use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::servers::reload::reload_if_possible;
 use oxkeeper_compat_tests::servers::subject::{Options, Server, Subject, free_port};
@@ -43,9 +42,9 @@ fn common_settings(cluster: &Cluster, process: &str, host: &str) -> Settings {
 
 /// Starts two masters and two region servers, and configures the client. Returns the names of the
 /// servers, too.
-fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
+fn start_cluster(release: Release, members: &[SocketAddr]) -> (Cluster, Vec<String>) {
     let quorum: Vec<String> = members.iter().map(ToString::to_string).collect();
-    let (mut cluster, mut names) = (Cluster::new("hbase", |_, _| Vec::new()), Vec::new());
+    let (mut cluster, mut names) = (Cluster::new(release, |_, _| Vec::new()), Vec::new());
     let configure = |cluster: &Cluster, process: &str| {
         let own = settings([
             ("hbase.rootdir", &cluster.url("root")),
@@ -69,26 +68,46 @@ fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
 }
 
 #[test]
-#[ignore = "needs HBase: cargo xtask real hbase"]
-fn regions_and_the_master_role_move_when_servers_are_killed() {
+#[ignore = "needs HBase: cargo xtask test clients::hbase"]
+fn hbase_2_moves_regions_and_the_master_role_when_servers_are_killed() {
+    kill_servers(Release::HBase2);
+}
+
+#[test]
+#[ignore = "needs HBase: cargo xtask test clients::hbase"]
+fn hbase_3_moves_regions_and_the_master_role_when_servers_are_killed() {
+    kill_servers(Release::HBase3);
+}
+
+fn kill_servers(release: Release) {
     let zookeeper = Server::start(server_under_test(), &Options::default());
-    let (mut cluster, _) = start_cluster(&[zookeeper.address()]);
+    let (mut cluster, _) = start_cluster(release, &[zookeeper.address()]);
     cluster.run_client("Load", &[], |cluster, action| {
         cluster.kill(action.split(' ').nth(1).expect("a port"))
     });
 }
 
+#[test]
+#[ignore = "needs HBase: cargo xtask test clients::hbase"]
+fn hbase_2_is_not_disconnected_while_members_are_reloaded() {
+    reload_members(Release::HBase2);
+}
+
+#[test]
+#[ignore = "needs HBase: cargo xtask test clients::hbase"]
+fn hbase_3_is_not_disconnected_while_members_are_reloaded() {
+    reload_members(Release::HBase3);
+}
+
 /// The members are reloaded in turn all the while: when tables are made, rows are written, and
 /// HBase recovers from the loss of its servers, which it learns of by watches.
-#[test]
-#[ignore = "needs HBase: cargo xtask real hbase"]
-fn regions_are_served_without_a_disconnect_while_members_are_reloaded() {
+fn reload_members(release: Release) {
     /// Time between two reloads. A new leader gives every session its whole timeout again, and the
     /// sessions of killed servers must expire.
     const INTERVAL: Duration = Duration::from_secs(8);
     let mut ensemble = Ensemble::new("hbase reloads", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_with_leader(2);
-    let (mut cluster, names) = start_cluster(&ensemble.addresses());
+    let (mut cluster, names) = start_cluster(release, &ensemble.addresses());
     let (stop, stopped) = mpsc::channel::<()>();
     let reloads = std::thread::scope(|scope| {
         let ensemble = &ensemble;

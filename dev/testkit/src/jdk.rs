@@ -5,11 +5,8 @@ use std::path::{Path, PathBuf};
 /// Returns a program of Debian's JDK 17, such as `java` or `javac`. All other tests use the JDK in
 /// `PATH`.
 ///
-/// - The tested releases of HBase and Spark contain a Hadoop that calls `Subject.getSubject`, which
-///   throws on Java 25.
-/// - Flink 1.20 does not support Java 25.
-/// - Oxkeeper's regular expressions, the dates of its data tools, and its rollback check of key
-///   stores follow JDK 17.
+/// Oxkeeper's regular expressions, the dates of its data tools, and its rollback check of key
+/// stores follow JDK 17.
 ///
 /// # Panics
 /// If that JDK is not installed.

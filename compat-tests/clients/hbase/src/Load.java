@@ -1,8 +1,8 @@
-// The client of `cargo xtask real hbase`: creates a table, writes and scans 100,000 rows, and asks xtask to kill
+// The client of `tests/clients/hbase.rs`: creates a table, writes and scans 100,000 rows, and asks the test to kill
 // servers in between.
 //
 // Usage: java Load. A line "@kill-region-server <port>" or "@kill-master <port>" on the output asks
-// xtask to kill the process with this port, which it confirms with one line on the input. Exits with 0 if all checks
+// the test to kill the process with this port, which it confirms with one line on the input. Exits with 0 if all checks
 // pass.
 
 import java.io.BufferedReader;

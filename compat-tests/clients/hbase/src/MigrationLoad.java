@@ -1,4 +1,4 @@
-// The client of the migration in `cargo xtask real hbase-kerberos`: writes rows without a pause while the runner replaces the ZooKeeper
+// The client of the migrations in `tests/clients/hbase`: writes rows without a pause while the runner replaces the ZooKeeper
 // servers, and then checks that every acknowledged row is there.
 //
 // Usage: java MigrationLoad <step>... Each step is printed with "@" before it, and is done when one line has come on the input.

@@ -1,4 +1,4 @@
-// The client of `cargo xtask real hbase-kerberos`: writes and scans rows, and asks the runner for one disturbance after the other, which
+// The client of `tests/clients/hbase/secured.rs`: writes and scans rows, and asks the runner for one disturbance after the other, which
 // HBase has to survive.
 //
 // Usage: java SecureLoad <wish>... Each wish is printed with "@" before it, and fulfilled when one line has come on the input.

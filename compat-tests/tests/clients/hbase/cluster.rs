@@ -6,13 +6,19 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::servers::subject::{TemporaryDirectory, copy_directory};
 use oxkeeper_compat_tests::support::jdk::jdk_command;
 use oxkeeper_compat_tests::support::paths::{target_directory, workspace};
-use oxkeeper_testkit::{ChildGuard, jdk_17_program};
+use oxkeeper_testkit::{ChildGuard, Wait};
 
-/// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
+/// Waits for a part of the cluster to start. Generous, because the machine may be busy.
+pub(super) const STARTUP: Wait =
+    Wait::DEFAULT.within(Duration::from_secs(300)).every(Duration::from_millis(200));
+/// What the active master logs when it has started.
+const MASTER_READY: &str = "Master has completed initialization";
+/// Packages that Hadoop accesses by reflection, which the JVM must be told to allow.
 const OPENED_PACKAGES: &[&str] = &[
     "java.base/java.lang",
     "java.base/java.lang.reflect",
@@ -30,6 +36,30 @@ const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.
                        layout=org.apache.log4j.PatternLayout\nlog4j.appender.err.layout.\
                        ConversionPattern=%d %p [%t] %c{2}: %m%n\n";
 
+/// A release line of HBase. `clients/hbase/pom.xml` names its release.
+#[derive(Clone, Copy)]
+pub(super) enum Release {
+    HBase2,
+    HBase3,
+}
+
+impl Release {
+    /// Returns the directory of its libraries, which include HDFS.
+    fn libraries(self) -> PathBuf {
+        let name = match self {
+            Release::HBase2 => "hbase-2",
+            Release::HBase3 => "hbase-3",
+        };
+        let directory = target_directory().join("clients").join(name);
+        assert!(
+            directory.join("made-from").exists(),
+            "{} is missing: run `cargo xtask test clients::hbase`",
+            directory.display()
+        );
+        directory
+    }
+}
+
 /// Properties of a configuration file.
 pub(super) type Settings = Vec<(String, String)>;
 
@@ -41,7 +71,8 @@ pub(super) fn settings<const N: usize>(pairs: [(&str, &str); N]) -> Settings {
 /// Dropping the value kills the processes. After a failure their logs are kept.
 pub(super) struct Cluster {
     pub directory: TemporaryDirectory,
-    jars: PathBuf,
+    /// The unpacked classes and the jars of HBase and HDFS.
+    class_path: String,
     /// Further options of each JVM, by the name of the process.
     pub options: fn(&Cluster, &str) -> Vec<String>,
     processes: BTreeMap<String, ChildGuard>,
@@ -63,17 +94,10 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// `jars` is the directory of the libraries among the clients, which `cargo xtask real` fills.
-    pub(super) fn new(jars: &str, options: fn(&Cluster, &str) -> Vec<String>) -> Cluster {
-        let jars = target_directory().join("clients").join(jars);
-        assert!(
-            jars.join("made-from").exists(),
-            "{} is missing: run `cargo xtask real`",
-            jars.display()
-        );
+    pub(super) fn new(release: Release, options: fn(&Cluster, &str) -> Vec<String>) -> Cluster {
         let cluster = Cluster {
             directory: TemporaryDirectory::new(),
-            jars,
+            class_path: format!("{0}:{0}/*", release.libraries().display()),
             options,
             processes: BTreeMap::new(),
         };
@@ -112,7 +136,7 @@ impl Cluster {
             .append(true)
             .open(self.path("log").join(format!("{process}.log")))
             .expect("a log");
-        let mut command = jdk_command(jdk_17_program("java"));
+        let mut command = jdk_command("java");
         command.args([
             "-Xmx640m",
             "-Xms32m",
@@ -127,10 +151,10 @@ impl Cluster {
         let (configuration, classes) =
             (self.path(&format!("conf-{process}")), self.path("classes"));
         command.arg("-cp").arg(format!(
-            "{}:{}:{}/*",
+            "{}:{}:{}",
             configuration.display(),
             classes.display(),
-            self.jars.display()
+            self.class_path
         ));
         command.arg(class).args(arguments).current_dir(&self.directory.path);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
@@ -181,17 +205,19 @@ impl Cluster {
         mut execute: impl FnMut(&mut Cluster, &str),
     ) {
         let sources = workspace().join("compat-tests/clients/hbase/src");
-        let mut compile = jdk_command(jdk_17_program("javac"));
-        compile
-            .args(["-nowarn", "-d"])
-            .arg(self.path("classes"))
-            .arg("-cp")
-            .arg(format!("{}/*", self.jars.display()));
+        let mut compile = jdk_command("javac");
+        compile.args(["-nowarn", "-d"]).arg(self.path("classes")).arg("-cp").arg(&self.class_path);
         compile.args(fs::read_dir(sources).expect("sources").flatten().map(|entry| entry.path()));
         assert!(
             compile.status().expect("javac runs").success(),
             "the client programs cannot be compiled"
         );
+
+        // The client of HBase 3 exits if no master has written the cluster's id to ZooKeeper yet.
+        STARTUP.until("the start of a master", || {
+            self.processes.keys().any(|process| self.log(process).contains(MASTER_READY))
+        });
+
         let mut command = self.java("client", program, arguments);
         let mut client = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let mut client_input = client.stdin.take().expect("input of the client");

@@ -11,22 +11,32 @@ use oxkeeper_compat_tests::servers::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::servers::subject::{Subject, four_letter, free_port};
 use oxkeeper_compat_tests::support::paths::workspace;
 
-use super::cluster::{Cluster, Settings, settings};
+use super::cluster::{Cluster, Release, Settings, settings};
 use super::secured::ephemerals;
 use super::{ROLES, common_settings};
 
 const QUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
 
 #[test]
-#[ignore = "needs HBase: cargo xtask real hbase-managed"]
-fn hquorumpeer_is_replaced_and_restored_under_a_running_hbase() {
+#[ignore = "needs HBase: cargo xtask test clients::hbase::managed"]
+fn hquorumpeer_is_replaced_and_restored_under_a_running_hbase_2() {
+    replace_and_restore_hquorumpeer(Release::HBase2);
+}
+
+#[test]
+#[ignore = "needs HBase: cargo xtask test clients::hbase::managed"]
+fn hquorumpeer_is_replaced_and_restored_under_a_running_hbase_3() {
+    replace_and_restore_hquorumpeer(Release::HBase3);
+}
+
+fn replace_and_restore_hquorumpeer(release: Release) {
     let [_variables, unmanage, example, java_env, jaas, preflight, switch, switch_back, manage] =
         blocks("HBase-managed ZooKeeper");
     // It provides only addresses and directories.
     let ensemble = Ensemble::new("managed by HBase", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     let mut deployment = Deployment::prepare(&ensemble, "3.8");
     let kdc = hadoop_guide::start_kdc(&mut deployment);
-    let mut cluster = start_cluster(&mut deployment, &kdc);
+    let mut cluster = start_cluster(release, &mut deployment, &kdc);
     let first = &deployment.members[0];
     let manages_zookeeper =
         || deployment.follow(first, ". $HBASE_HOME/conf/hbase-env.sh; echo $HBASE_MANAGES_ZK");
@@ -141,8 +151,8 @@ fn configure(cluster: &Cluster, process: &str, site: &Settings) {
     cluster.configure(process, "core-site.xml", &hadoop);
 }
 
-fn start_cluster(deployment: &mut Deployment, kdc: &Kdc) -> Cluster {
-    let mut cluster = Cluster::new("hbase-kerberos", java_options);
+fn start_cluster(release: Release, deployment: &mut Deployment, kdc: &Kdc) -> Cluster {
+    let mut cluster = Cluster::new(release, java_options);
     deployment.export("HBASE_HOME", cluster.path(""));
     fs::create_dir(cluster.path("conf")).expect("a directory");
     for (target, name) in [

@@ -6,16 +6,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use oxkeeper_compat_tests::drills::guide::{Deployment, MIGRATE, ROLL_BACK};
 use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan, read_tree, server_under_test};
 use oxkeeper_compat_tests::servers::subject::{
     OldRelease, Subject, copy_directory, four_letter, free_port,
 };
-use oxkeeper_testkit::Wait;
 
-use super::cluster::{Cluster, Settings, settings};
+use super::cluster::{Cluster, Release, STARTUP, Settings, settings};
 use super::{ROLES, common_settings};
 
 use oxkeeper_compat_tests::servers::quorum_security::{
@@ -27,8 +25,6 @@ const SECURE_PORT: u16 = 2281;
 /// A third of it is left for connecting to a member. Java's client may stop permanently when its
 /// first TLS handshake takes longer.
 const SESSION_TIMEOUT_MS: &str = "40000";
-/// Time limit for the election of a name node. Generous, because the machine may be busy.
-const START_TIMEOUT: Duration = Duration::from_secs(300);
 const NAME_NODES: [&str; 2] = ["nn1", "nn2"];
 /// The znodes of the name nodes' election.
 const ELECTION: &str = "/hadoop-ha";
@@ -202,8 +198,8 @@ fn configure_hadoop(cluster: &Cluster, process: &str, settings: &Settings) {
 }
 
 /// Starts HDFS and HBase.
-fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
-    let mut cluster = Cluster::new("hbase-kerberos", java_options);
+fn start_cluster(release: Release, ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
+    let mut cluster = Cluster::new(release, java_options);
     for pages in ["hdfs", "datanode"] {
         // HDFS does not start without these directories, which its libraries lack.
         fs::create_dir_all(cluster.path("classes/webapps").join(pages)).expect("a directory");
@@ -255,8 +251,7 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         cluster.start(controller, CONTROLLER, &[]);
     }
     // A controller that reaches no member in time ends.
-    let wait = Wait::DEFAULT.within(START_TIMEOUT).every(Duration::from_millis(200));
-    wait.until("the roles of the name nodes", || {
+    STARTUP.until("the roles of the name nodes", || {
         for controller in &controllers {
             cluster.restart_if_exited(controller, CONTROLLER);
         }
@@ -295,11 +290,21 @@ fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
 }
 
 #[test]
-#[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
-fn secure_hbase_survives_new_certificates_and_lost_servers() {
+#[ignore = "needs HBase and HDFS: cargo xtask test clients::hbase::secured"]
+fn hbase_2_survives_new_certificates_and_lost_servers() {
+    renew_certificates_and_kill_servers(Release::HBase2);
+}
+
+#[test]
+#[ignore = "needs HBase and HDFS: cargo xtask test clients::hbase::secured"]
+fn hbase_3_survives_new_certificates_and_lost_servers() {
+    renew_certificates_and_kill_servers(Release::HBase3);
+}
+
+fn renew_certificates_and_kill_servers(release: Release) {
     let (mut ensemble, secrets) = prepare_ensemble(server_under_test());
     ensemble.start_all();
-    let mut cluster = start_cluster(&ensemble, &secrets);
+    let mut cluster = start_cluster(release, &ensemble, &secrets);
     let mut killed = None;
     let actions = ["renew-certificates", "kill-leader", "kill-name-node"];
     cluster.run_client("SecureLoad", &actions, |cluster, action| match action {
@@ -345,11 +350,21 @@ pub(super) fn ephemerals(address: SocketAddr) -> BTreeSet<(String, String)> {
 }
 
 #[test]
-#[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
-fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
+#[ignore = "needs HBase and HDFS: cargo xtask test clients::hbase::secured"]
+fn hbase_2_keeps_rows_and_sessions_through_migration_and_rollback() {
+    migrate_and_roll_back(Release::HBase2);
+}
+
+#[test]
+#[ignore = "needs HBase and HDFS: cargo xtask test clients::hbase::secured"]
+fn hbase_3_keeps_rows_and_sessions_through_migration_and_rollback() {
+    migrate_and_roll_back(Release::HBase3);
+}
+
+fn migrate_and_roll_back(release: Release) {
     let (ensemble, secrets) = prepare_ensemble(Subject::Old(OldRelease::V3_5_10));
     let deployment = Deployment::start(&ensemble);
-    let mut cluster = start_cluster(&ensemble, &secrets);
+    let mut cluster = start_cluster(release, &ensemble, &secrets);
     let mut before = BTreeSet::new();
     cluster.run_client("MigrationLoad", &["migrate", "roll-back"], |_, action| {
         if before.is_empty() {
