@@ -1,15 +1,26 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The official Java client of one version (-Dzookeeper.version=...), and the jars its server needs as well.
-     `mvn dependency:copy-dependencies` on this file fills a directory; after that nothing needs the network. -->
+<!-- The official Java client of the release line that a profile selects, and the jars its server needs as well.
+     `mvn dependency:copy-dependencies -P zookeeper-3.9` on this file fills a directory; after that nothing needs the network. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId>
   <artifactId>official-java-client</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
-  <properties>
-    <zookeeper.version>3.9.6</zookeeper.version>
-  </properties>
+  <profiles>
+    <profile>
+      <id>zookeeper-3.8</id>
+      <properties>
+        <zookeeper.version>3.8.7</zookeeper.version>
+      </properties>
+    </profile>
+    <profile>
+      <id>zookeeper-3.9</id>
+      <properties>
+        <zookeeper.version>3.9.7</zookeeper.version>
+      </properties>
+    </profile>
+  </profiles>
   <dependencies>
     <dependency>
       <groupId>org.apache.zookeeper</groupId>

@@ -5,12 +5,25 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::prerequisites;
 use crate::process::execute;
+
+/// Downloads the Java client of 3.9.
+pub(crate) fn fetch_java_client() -> Result<(), String> {
+    fetch_jars("java", "java-3.9", &["-Pzookeeper-3.9"])
+}
 
 /// Downloads the Java client of 3.8, and Curator.
 pub(crate) fn fetch_java_clients() -> Result<(), String> {
-    fetch_jars("java", "java-3.8", &["-Dzookeeper.version=3.8.4"])?;
+    fetch_jars("java", "java-3.8", &["-Pzookeeper-3.8"])?;
     fetch_jars("curator", "curator", &[])
+}
+
+/// Downloads HBase 2 and 3, each with HDFS, and the ZooKeeper from which their tests migrate.
+pub(crate) fn fetch_hbase() -> Result<(), String> {
+    fetch_jars("hbase", "hbase-2", &["-Phbase-2"])?;
+    fetch_jars("hbase", "hbase-3", &["-Phbase-3", "dependency:unpack@protocol"])?;
+    prerequisites::fetch_old_release("3.5.10")
 }
 
 pub(crate) fn fetch_kazoo() -> Result<(), String> {
@@ -54,11 +67,12 @@ pub(crate) fn fetch_rust() -> Result<(), String> {
     execute(fetch.args(["fetch", "--quiet", "--locked"]).current_dir(sources().join("rust")))
 }
 
-/// Copies the jars listed in `clients/<source>/pom.xml` to the directory `name`, once.
-pub(crate) fn fetch_jars(source: &str, name: &str, properties: &[&str]) -> Result<(), String> {
+/// Copies the jars listed in `clients/<source>/pom.xml` to the directory `name`, once. Maven
+/// also gets `arguments`.
+pub(crate) fn fetch_jars(source: &str, name: &str, arguments: &[&str]) -> Result<(), String> {
     let (pom, jars) = (sources().join(source).join("pom.xml"), directory(name));
     refresh(&jars, &pom, || {
-        execute(copy_jars(&pom, &jars).arg("-DincludeScope=runtime").args(properties))
+        execute(copy_jars(&pom, &jars).arg("-DincludeScope=runtime").args(arguments))
     })
 }
 
@@ -73,9 +87,8 @@ pub(crate) fn copy_jars(pom: &Path, directory: &Path) -> Command {
 pub(crate) fn maven(goal: &str, directory: &Path) -> Command {
     let mut maven = Command::new("mvn");
     maven.args(["-q", "-B", goal]);
-    // By default Maven waits 30 minutes for a connection that has gone silent. The first option is
-    // that of Maven 3.8, the second that of 3.9.
-    maven.args(["-Dmaven.wagon.rto=60000", "-Daether.connector.requestTimeout=60000"]);
+    // By default Maven waits 30 minutes for a connection that has gone silent.
+    maven.arg("-Daether.transport.http.requestTimeout=60000");
     maven.arg(format!("-DoutputDirectory={}", directory.display()));
     maven
 }

@@ -163,7 +163,7 @@ pub(crate) static JAVA_3_10: Prerequisite = Prerequisite {
 /// The Java client of 3.9.
 pub(crate) static JAVA_CLIENT: Prerequisite = Prerequisite {
     depends_on: &[&JDK],
-    fetch: || clients::fetch_jars("java", "java-3.9", &["-Dzookeeper.version=3.9.6"]),
+    fetch: clients::fetch_java_client,
     ..Prerequisite::packages("java-client", &[])
 };
 /// The Java clients of 3.8 and 3.9, and Curator.
@@ -308,11 +308,7 @@ pub(crate) static KAFKA: Prerequisite = Prerequisite {
 };
 pub(crate) static HBASE: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
-    fetch: || {
-        fetch_old_release("3.5.10")?;
-        clients::fetch_jars("hbase", "hbase", &[])?;
-        clients::fetch_jars("hbase-kerberos", "hbase-kerberos", &[])
-    },
+    fetch: clients::fetch_hbase,
     ..Prerequisite::packages("hbase", &[])
 };
 
