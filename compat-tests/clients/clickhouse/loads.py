@@ -138,6 +138,9 @@ def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
         query = f"SELECT count() FROM system.s3queue_metadata_cache WHERE {done}"
         house.wait_for(query, files.stop)
 
+    # chdb 26.12 puts all other databases in a namespace of the connection. S3Queue's background
+    # thread does not find a view there, and so never reads a file.
+    house.run("USE system")
     mark("begin", f"S3Queue {mode}")
     house.run(
         f"CREATE TABLE {mode} (n UInt64) ENGINE = S3Queue('{bucket.url}/{mode}/*.csv', 'test', "
