@@ -168,7 +168,7 @@ fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "builds the collectors' packages for minutes: cargo xtask test monitoring::collectors"]
+#[ignore = "builds the collectors' packages for minutes: cargo xtask test extended::monitoring::collectors"]
 fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
     let options = Options::test_defaults().line("4lw.commands.whitelist", "*");
     let port = free_port();

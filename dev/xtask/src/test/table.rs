@@ -253,8 +253,8 @@ pub(super) static TABLE: &[Row] = &[
     tests(Ci, "tools::zkserver").needs(&[&JAVA, &ZOOKEEPER_39_SCRIPTS]),
 
     // Applications that `xtask` runs itself, while it kills the leader.
-    command(release(8, 4), "spark", commands::internal).needs(&[&JAVA]).with(&[After(RELEASE_BUILD)]),
-    command(release(8, 4), "flink", commands::internal).needs(&[&JAVA]).with(&[After(RELEASE_BUILD)]),
+    command(release(8, 4), "spark", commands::internal).needs(&[&JDK]).with(&[After(RELEASE_BUILD)]),
+    command(release(8, 4), "flink", commands::internal).needs(&[&JDK]).with(&[After(RELEASE_BUILD)]),
     command(release(8, 2), "clickhouse", commands::internal).with(&[After(RELEASE_BUILD)]),
 
     // The fault matrix.
