@@ -1,6 +1,5 @@
 //! Runs the commands of `docs/start/migrate.md` under a client's load, and checks what `preflight`
-//! and `status` report about first starts, missing settings and split brains. CI migrates from
-//! ZooKeeper 3.4.14 and 3.10.0; the arguments `--include-ignored v3_5_10` select another release.
+//! and `status` report about first starts, missing settings and split brains.
 
 mod managers;
 

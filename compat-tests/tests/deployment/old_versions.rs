@@ -1,7 +1,6 @@
 //! Ensembles and data directories shared with the real servers of ZooKeeper 3.4 to 3.7.
 //!
-//! CI runs two cases with 3.4.14. The arguments `--include-ignored v3_5_10` run all cases of one
-//! release, as the release check does; that needs `cargo xtask prerequisites old-java kdc`.
+//! `cargo xtask test extended::deployment::old_versions -- v3_5_10` runs the cases of one release.
 
 mod elections;
 mod requests;

@@ -1,11 +1,11 @@
 //! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and
 //! started.
 //!
-//! These steps of `.ci/release-check --only STEP` do what CI cannot:
+//! These steps run its ignored tests:
 //!
 //! | step | what it does |
 //! |---|---|
-//! | `packages` | boots systemd in a root of its own, installs the packages over Debian's with data in them, lets the watchdog, `kill -9` and a wrong configuration happen to the unit, runs Debian's C program on our library, rolls back, and purges |
+//! | `extended::deployment::packages` | boots systemd in a root of its own, installs the packages over Debian's with data in them, lets the watchdog, `kill -9` and a wrong configuration happen to the unit, runs Debian's C program on our library, rolls back, and purges |
 //! | `package migration` | boots systemd with an ensemble of three ZooKeeper servers, and takes one member through installation, upgrade, rollback and purge: from Debian's packages, and from a tarball layout with the Debian package and with the RPM (whose scriptlets Debian's `rpm` runs) |
 //! | `source packages` | builds Debian packages and RPMs from the source tarball with this machine's Rust and no network, runs lintian, and runs the service and the examples in a bare Debian |
 //! | `cargo install` (soak only) | installs the last commit with `cargo install --locked --git`, and starts it |
