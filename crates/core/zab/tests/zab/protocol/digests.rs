@@ -18,7 +18,7 @@ fn mismatch(run: MismatchRun) -> Input {
 }
 
 fn verdict(zxid: Zxid, agrees: bool) -> Packet {
-    Packet::with_data(PacketKind::DIGEST, zxid, vec![4, u8::from(agrees)].into())
+    Packet::with_data(PacketKind::DIGEST, zxid, vec![4, u8::from(agrees), 1].into())
 }
 
 fn follower() -> Server {
