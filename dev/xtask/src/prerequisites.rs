@@ -60,15 +60,10 @@ impl Prerequisite {
 
 /// `kill` and `ps`.
 pub(crate) static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
-/// For the C programs of the tests.
-pub(crate) static C_COMPILER: Prerequisite = Prerequisite {
-    toolchains: &[toolchains::GCC],
-    ..Prerequisite::packages("c-compiler", &["binutils"])
-};
-/// Also for the C++ programs of the tests, and the engine of the fuzzers.
+/// For the C and C++ programs of the tests, and for libFuzzer.
 pub(crate) static COMPILERS: Prerequisite = Prerequisite {
-    depends_on: &[&C_COMPILER],
-    ..Prerequisite::toolchains("compilers", &[toolchains::GXX])
+    toolchains: &[toolchains::GCC, toolchains::GXX],
+    ..Prerequisite::packages("compilers", &["binutils"])
 };
 /// Namespaces with links that can be cut; Python delays packets on them.
 pub(crate) static NETWORK: Prerequisite = Prerequisite {
@@ -320,7 +315,6 @@ pub(crate) static NEVER_AVAILABLE: Prerequisite = Prerequisite {
 
 static ALL: &[&Prerequisite] = &[
     &KILL,
-    &C_COMPILER,
     &COMPILERS,
     &NETWORK,
     &TLS_TOOLS,
@@ -602,10 +596,7 @@ mod tests {
     fn prerequisites_are_deduplicated_and_follow_their_dependencies() {
         let ordered = in_dependency_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
         let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
-        assert_eq!(
-            names,
-            ["jdk", "java", "c-compiler", "compilers", "c-client", "secure-c-client", "kazoo"]
-        );
+        assert_eq!(names, ["jdk", "java", "compilers", "c-client", "secure-c-client", "kazoo"]);
     }
 
     #[test]

@@ -16,8 +16,8 @@ macro_rules! counters {
         }
 
         impl Counter {
-            /// Each counter with its label, and the sum below which the long run reaches a situation
-            /// too seldom to test it.
+            /// Each counter with its label, and the sum below which the long run reaches a
+            /// situation too seldom to test it.
             pub const ALL: &[(Self, &str, usize)] = &[$((Self::$name, $label, $min),)*];
         }
     };

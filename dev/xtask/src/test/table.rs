@@ -76,7 +76,8 @@ pub(super) static TABLE: &[Row] = &[
     command(release(6, 15), "libfuzzer", commands::internal).needs(&[&COMPILERS, &GSSAPI]),
 
     // The crates.
-    crates(Quick, UNIT_TESTS, &["crates/core", "crates/security", "crates/support"]),
+    tests(Ci, "store").with(&[Idle]),
+    crates(Quick, UNIT_TESTS, &["crates/core"]),
     crates(Ci, "other crate tests", &["capi", "crates", "dev", "oxkeeper", "server"]),
     crates(Ci, "Kerberos crate tests", &["crates", "server"]).only_ignored().containing("kerberos").needs(&[&GSSAPI]),
     ignored(Ci, "xtask").named("every-test-runs"),
@@ -107,7 +108,6 @@ pub(super) static TABLE: &[Row] = &[
     ignored(release(1, 12), "availability::locks").with(&[Threads(4)]),
     tests(Ci, "availability::session_failover").needs(&[&JAVA, &NETWORK]).with(&[SEQUENTIAL, Alone]),
 
-    tests(Quick, "clients::c_api").containing("c_api_behaves_the_same_on_both_servers").named("C client").needs(&[&JDK, &C_COMPILER]).with(&[DebugServer, C_LIB, Background]),
     tests(Ci, "clients::c_api").needs(&[&JAVA, &C_CLIENT, &VALGRIND, &GO, &KAZOO]).with(&[C_LIB, TSAN_LIB]),
     tests(release(8, 2), "clients::c_bindings").needs(&[&JAVA, &BINDINGS]).with(&[C_LIB]),
     tests(Ci, "clients::c_generated").needs(&[&C_CLIENT, &VALGRIND]).with(&[Background, C_LIB, TSAN_LIB]),
