@@ -7,10 +7,10 @@ use oxkeeper_replica::wire::keeper_read::decode_multi_read;
 use oxkeeper_replica::wire::request::KeeperWrite;
 
 /// The bit of a control byte that lets a connection read the flags before its frame.
-pub const READS_FLAGS: u8 = 0x10;
+pub(crate) const READS_FLAGS: u8 = 0x10;
 
 /// Returns the request after which a connection may use the dialect.
-pub fn feature_flags_request() -> Vec<u8> {
+pub(crate) fn feature_flags_request() -> Vec<u8> {
     let mut frame = Vec::new();
     frame.int(1);
     frame.int(OpCode::GET_DATA.0);
@@ -21,7 +21,7 @@ pub fn feature_flags_request() -> Vec<u8> {
 
 /// Gives the body of a frame to each decoder, whatever its header says. A leader decodes the
 /// requests of its learners without a front before it.
-pub fn decode(frame: &[u8]) {
+pub(crate) fn decode(frame: &[u8]) {
     assert_bounded_memory(frame.get(8..).unwrap_or_default(), RECORD_FACTOR, |body| {
         let reader = || Reader::with_max_length(body, MAX_LENGTH);
         drop(FilteredListRequest::read(&mut reader()));

@@ -521,7 +521,7 @@ impl ServerHarness {
     /// Completes all pending work.
     fn finish_work(&mut self) {
         loop {
-            let inputs: Vec<Input> = self.front.submissions().drain(..).collect();
+            let inputs: Vec<Input> = std::mem::take(self.front.submissions());
             for input in inputs {
                 self.core.handle(self.now, &self.tree, input);
             }

@@ -24,7 +24,7 @@ pub(crate) struct ClientHarness {
 }
 
 impl ClientHarness {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let hosts = [1, 2].map(|port| HostPort { host: "127.0.0.1".to_string(), port }).to_vec();
         let mut options = Options::new(hosts, Chroot::new(b"/x").expect("a path"), 6000, 1);
         options.can_be_read_only = true;
@@ -42,7 +42,7 @@ impl ClientHarness {
         machine
     }
 
-    pub fn feed(&mut self, control: u8, bytes: &[u8]) {
+    pub(crate) fn feed(&mut self, control: u8, bytes: &[u8]) {
         match control % 10 {
             0 => self.input(Input::Received(bytes)),
             1 => self.input(Input::Received(&frame(bytes))),
@@ -184,7 +184,7 @@ impl ClientHarness {
         }
     }
 
-    pub fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.client.abandon();
         self.drain();
         assert!(self.open.is_empty() && self.open_auth.is_empty(), "every request has ended");

@@ -170,7 +170,28 @@ fn selection(targets: &[&TestTarget]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::test::row::Row;
+    use crate::test::table::UNIT_TESTS;
+
+    /// Otherwise the quick tier would compile these crates twice.
+    #[test]
+    fn the_unit_tests_resolve_the_features_of_the_workspace() {
+        let features = |selection: &[String]| -> BTreeSet<String> {
+            let mut tree = cargo(&workspace());
+            tree.args(["tree", "--prefix=none", "--format={p} [{f}]"]).args(selection);
+            text(&mut tree).unwrap().lines().map(|line| line.replace(" (*)", "")).collect()
+        };
+        let row = Row::find(UNIT_TESTS).unwrap();
+        let targets = TestTarget::all().iter().filter(|target| row.looks_in(target));
+        let packages: Vec<String> = targets.map(|it| format!("--package={}", it.package)).collect();
+
+        let all = features(&["--workspace".to_owned()]);
+        let changed: Vec<String> = features(&packages).difference(&all).cloned().collect();
+        assert!(changed.is_empty(), "add the missing features to dev/testkit: {changed:#?}");
+    }
 
     #[test]
     fn a_path_matches_whole_segments_from_the_start() {
