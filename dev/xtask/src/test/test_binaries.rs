@@ -181,7 +181,9 @@ mod tests {
     fn the_unit_tests_resolve_the_features_of_the_workspace() {
         let features = |selection: &[String]| -> BTreeSet<String> {
             let mut tree = cargo(&workspace());
-            tree.args(["tree", "--prefix=none", "--format={p} [{f}]"]).args(selection);
+            // Build scripts and macros have features of their own.
+            tree.args(["tree", "--edges=normal,dev,no-proc-macro", "--prefix=none"]);
+            tree.arg("--format={p} [{f}]").args(selection);
             text(&mut tree).unwrap().lines().map(|line| line.replace(" (*)", "")).collect()
         };
         let row = Row::find(UNIT_TESTS).unwrap();
