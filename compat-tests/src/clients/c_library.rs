@@ -56,10 +56,14 @@ pub fn install_prefix() -> PathBuf {
     path
 }
 
-/// The source of a language binding, downloaded by `cargo xtask prerequisites`.
+/// The source of a language binding, downloaded by `cargo xtask prerequisites bindings`.
 pub fn binding_source(binding: &str) -> PathBuf {
     let path = target().join("clients").join(binding);
-    assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
+    assert!(
+        path.exists(),
+        "{} is missing: run `cargo xtask prerequisites bindings`",
+        path.display()
+    );
     path
 }
 

@@ -1,5 +1,5 @@
 //! Third-party bindings in C and C++, compiled with our headers: npm's `zookeeper`, with its
-//! bundled client replaced, and PyPI's `zkpython`. `cargo xtask prerequisites` downloads their
+//! bundled client replaced, and PyPI's `zkpython`. `cargo xtask test` downloads their
 //! sources. Each must behave the same with Debian's library and ours; the soak adds
 //! Java's servers.
 

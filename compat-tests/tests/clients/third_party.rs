@@ -2,7 +2,7 @@
 //! ours, checks its own expectations, and prints a transcript. The transcripts must be equal. This
 //! file builds (offline) and runs the programs.
 //!
-//! `cargo xtask prerequisites` downloads the clients; the tests fail without them.
+//! `cargo xtask test` downloads the clients; the tests fail without them.
 //!
 //! `OXKEEPER_CLIENT_SUBJECTS` selects the two servers (`java396`, `java380`, `oxkeeper`; default
 //! `java396,oxkeeper`), for instance to check the programs on two Java versions.
@@ -49,10 +49,10 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// Returns a directory that `cargo xtask prerequisites` has filled.
+/// Returns a directory that `cargo xtask test` has filled.
 fn prerequisite(name: &str) -> PathBuf {
     let path = target_directory().join("clients").join(name);
-    assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
+    assert!(path.exists(), "{} is missing: run the test with `cargo xtask test`", path.display());
     path
 }
 

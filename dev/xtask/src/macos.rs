@@ -1,4 +1,4 @@
-//! `cargo xtask macos`: checks on any machine that the program's Rust code compiles for a Mac.
+//! `cargo xtask test macos`: checks on any machine that the program's Rust code compiles for a Mac.
 //!
 //! Nothing is linked or run. The C code of AWS-LC would need Apple's SDK, so cargo is told what
 //! the build script of `aws-lc-sys` would have said, and does not run it. The crate's own Rust

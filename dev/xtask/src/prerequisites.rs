@@ -105,6 +105,7 @@ pub(crate) static PACKAGING: Prerequisite = Prerequisite {
         ],
     )
 };
+pub(crate) static SHELLCHECK: Prerequisite = Prerequisite::packages("shellcheck", &["shellcheck"]);
 /// Lints Python, and checks its types.
 pub(crate) static PYTHON_TOOLS: Prerequisite = Prerequisite {
     fetch: capi::fetch_linter,
@@ -324,6 +325,7 @@ static ALL: &[&Prerequisite] = &[
     &GSSAPI,
     &KDC,
     &PACKAGING,
+    &SHELLCHECK,
     &PYTHON_TOOLS,
     &EXAMPLES,
     &ARM64,

@@ -1,4 +1,4 @@
-//! Checks that Linux-specific code stays in this crate. `cargo xtask macos` cannot detect a `/proc`
+//! Checks that Linux-specific code stays in this crate. `cargo xtask test macos` cannot detect a `/proc`
 //! path or a call that behaves differently on macOS, since both compile.
 
 use std::fs;

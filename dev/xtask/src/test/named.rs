@@ -1,6 +1,7 @@
 //! Finds the steps for the names on a command line, and lists steps and tests.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::libtest::BELOW;
 use super::row::Row;
@@ -18,6 +19,10 @@ pub(super) fn list_steps() {
 /// # Errors
 /// If the path has no test.
 pub(super) fn list_tests(root: &Path, path: &str) -> Result<(), String> {
+    if Row::find(path).is_some_and(|row| row.path() != Some(path)) {
+        return Err(format!("{path:?} is a step; --list takes a path such as BINARY::MODULE"));
+    }
+
     for test in tests_below(root, path)? {
         match Row::owner_of(&test) {
             Some(row) => println!("{:8} {}  (step {})", row.tier.name(), test.path(), row.name()),
@@ -35,9 +40,22 @@ pub(super) fn list_tests(root: &Path, path: &str) -> Result<(), String> {
 pub(super) fn steps(root: &Path, names: &[&str], options: &[&str]) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     for name in names {
-        match Row::find(name) {
-            Some(row) => steps.push(servers::release(row.step())),
-            None => steps.extend(steps_below(root, name)?),
+        if Row::find(name).is_none() {
+            steps.extend(steps_below(root, name)?);
+            continue;
+        }
+
+        // A module's name includes the steps that have been split off it.
+        let rows = TABLE.iter().filter(|row| is_below(&row.name(), name));
+        steps.extend(rows.map(|row| servers::release(row.step())));
+    }
+
+    for step in &mut steps {
+        // The developer may ask for a long run, and is there to end one that hangs.
+        step.timeout = Duration::MAX;
+        // It makes the builds itself that no option replaces.
+        if step.name == "kubernetes" {
+            step.after.clear();
         }
     }
 
@@ -122,6 +140,17 @@ mod tests {
             names_of(&["ensemble::reconfig"]).unwrap(),
             [DEBUG_BUILD, C_LIBRARY, "ensemble::reconfig"]
         );
+    }
+
+    #[test]
+    fn a_module_includes_the_steps_that_are_split_off_it() {
+        let module = "storage::crash_recovery";
+        let expected = [format!("{module}::kill_9_neither_loses_nor_repeats"), module.to_owned()];
+        assert!(names_of(&[module]).unwrap().ends_with(&expected));
+
+        let all = TABLE.iter().map(Row::step).collect();
+        let chosen = select(all, &["crash_recovery".to_owned()]).unwrap();
+        assert!(chosen.into_iter().map(|step| step.name).eq(expected));
     }
 
     #[test]

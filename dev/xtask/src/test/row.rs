@@ -163,7 +163,8 @@ impl Row {
             return self.name.to_owned();
         };
         match self.cases {
-            Cases::Ordinary => path.to_owned(),
+            Cases::Ordinary if self.filter.is_empty() => path.to_owned(),
+            Cases::Ordinary => format!("{path}::{}", self.filter),
             Cases::Ignored => format!("extended::{path}"),
             Cases::Repeated(build) => format!("{build}::{}", path.replace("::", "-")),
         }
