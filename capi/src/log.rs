@@ -4,6 +4,7 @@ use crate::constants::logLevel;
 use std::ffi::{CStr, VaList, c_char, c_int};
 use std::io::Write as _;
 use std::sync::atomic::{AtomicPtr, Ordering};
+use stdio::{fflush, fprintf, stderr, vsnprintf};
 
 /// `log_callback_fn` of the header.
 pub type LogCallback = Option<unsafe extern "C-unwind" fn(message: *const c_char)>;
@@ -14,14 +15,26 @@ const MAX_LINE_BYTES: usize = 4096;
 /// The stream that the application has set; null stands for stderr.
 static STREAM: AtomicPtr<libc::FILE> = AtomicPtr::new(std::ptr::null_mut());
 
-// A thread that is cancelled while it writes unwinds out of these functions.
-unsafe extern "C-unwind" {
-    #[cfg_attr(target_vendor = "apple", link_name = "__stderrp")]
-    static mut stderr: *mut libc::FILE;
+/// A thread that is cancelled while it writes unwinds out of these functions, which the
+/// declarations in `libc` do not allow.
+///
+/// cbindgen:ignore
+mod stdio {
+    use std::ffi::{VaList, c_char, c_int};
 
-    fn vsnprintf(text: *mut c_char, size: usize, format: *const c_char, values: VaList) -> c_int;
-    fn fprintf(stream: *mut libc::FILE, format: *const c_char, ...) -> c_int;
-    fn fflush(stream: *mut libc::FILE) -> c_int;
+    unsafe extern "C-unwind" {
+        #[cfg_attr(target_vendor = "apple", link_name = "__stderrp")]
+        pub(super) static mut stderr: *mut libc::FILE;
+
+        pub(super) fn vsnprintf(
+            text: *mut c_char,
+            size: usize,
+            format: *const c_char,
+            values: VaList,
+        ) -> c_int;
+        pub(super) fn fprintf(stream: *mut libc::FILE, format: *const c_char, ...) -> c_int;
+        pub(super) fn fflush(stream: *mut libc::FILE) -> c_int;
+    }
 }
 
 /// `ZooLogLevel` of the header. Applications may pass any number.
