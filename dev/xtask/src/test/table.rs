@@ -21,6 +21,9 @@ mod completeness;
 
 pub(super) const UNIT_TESTS: &str = "unit tests";
 
+/// All packages but the black box. With fewer, cargo would resolve other features, and compile again.
+const ALL_CRATES: &[&str] = &["capi", "crates", "dev", "oxkeeper", "server"];
+
 const fn release(part: u8, minutes: u64) -> Tier {
     Tier::Release { part, minutes }
 }
@@ -78,8 +81,8 @@ pub(super) static TABLE: &[Row] = &[
     // The crates.
     tests(Ci, "store").with(&[Idle]),
     crates(Quick, UNIT_TESTS, &["crates/core"]),
-    crates(Ci, "other crate tests", &["capi", "crates", "dev", "oxkeeper", "server"]),
-    crates(Ci, "Kerberos crate tests", &["crates", "server"]).only_ignored().containing("kerberos").needs(&[&GSSAPI]),
+    crates(Ci, "other crate tests", ALL_CRATES),
+    crates(Ci, "Kerberos crate tests", ALL_CRATES).only_ignored().containing("kerberos").needs(&[&GSSAPI]),
     ignored(Ci, "xtask").named("every-test-runs"),
     command(Ci, "doc tests", commands::doc_tests),
     command(Ci, "fallbacks", commands::fallbacks).with(&[Idle]),
