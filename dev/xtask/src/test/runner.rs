@@ -206,6 +206,9 @@ impl<'a> RunningStep<'a> {
             println!("== {}, in the background", step.name);
         }
         self.show();
+        // A run that is killed from outside prints no report.
+        let duration = self.started_at.elapsed();
+        println!("== {}: {} s, CPU time {} s", step.name, duration.as_secs(), cpu_time.as_secs());
 
         let output = fs::read(&self.log).unwrap_or_default();
         let output = String::from_utf8_lossy(&output);
@@ -222,7 +225,7 @@ impl<'a> RunningStep<'a> {
             let reason = format!("{reason}; its output is in {}", self.log.display());
             Outcome::Failed { reason, output: output.to_string() }
         });
-        StepResult { step, outcome, duration: self.started_at.elapsed(), cpu_time }
+        StepResult { step, outcome, duration, cpu_time }
     }
 }
 
