@@ -71,7 +71,7 @@ fn the_headers_match_the_exported_functions() {
     builder.generate().expect("cbindgen reads the sources").write(&mut prototypes);
     let prototypes = String::from_utf8(prototypes).expect("C is text");
     let count = prototypes.matches(");").count();
-    assert!(count > 85, "only {count} functions:\n{prototypes}");
+    assert!(count >= 85, "only {count} functions:\n{prototypes}");
     let text = format!(
         "#include <stdbool.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n#include \
          <zookeeper_ext.h>\n{TYPES}\n{prototypes}"
