@@ -260,10 +260,8 @@ mod tests {
         let expected: BTreeSet<String> = rows("release").iter().map(reset).collect();
         assert!(!expected.is_empty());
         assert_eq!(rows(SHIPPED), expected);
-        assert!(manifest.contains("inherits = \"release\"\nopt-level = 3\n"));
         assert_eq!(manifest.matches(r#"inherits = "release""#).count(), 1, "inherit `shipped`");
-        // Cargo resets `strip` for a package that has any override.
-        assert!(!manifest.contains("\noxkeeper.opt-level = 3"), "`small` would not strip it");
+        assert!(manifest.contains(r#"package.oxkeeper.strip = "symbols""#), "`small` must strip");
     }
 
     /// Otherwise CI, the benchmarks and `cargo run --release` would each compile the server again.
