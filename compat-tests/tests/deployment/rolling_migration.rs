@@ -194,7 +194,11 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
 cases!(
     migration_and_rollback_lose_no_write_or_session,
     migrate_and_roll_back,
-    [java39(Java39), java38(Java38),]
+    [
+        java39(Java39),
+        #[ignore = "part of the release check"]
+        java38(Java38),
+    ]
 );
 
 /// Follows the manual through a migration, its last step and a late rollback, beside a trial
@@ -343,6 +347,7 @@ cases!(
     standalone_data_moves_to_an_ensemble_and_back,
     grow_and_shrink,
     [
+        #[ignore = "part of the release check"]
         java38_to_mixed_ensemble_to_oxkeeper([
             Java38,
             server_under_test(),

@@ -81,7 +81,7 @@ pub(super) static TABLE: &[Row] = &[
     // The crates.
     tests(Ci, "store").with(&[Idle]),
     crates(Quick, UNIT_TESTS, &["crates/core"]),
-    crates(Ci, "other crate tests", ALL_CRATES),
+    crates(Ci, "other crate tests", ALL_CRATES).with(&[Background]),
     crates(Ci, "Kerberos crate tests", ALL_CRATES).only_ignored().containing("kerberos").needs(&[&GSSAPI]),
     ignored(Ci, "xtask").named("every-test-runs"),
     command(Ci, "doc tests", commands::doc_tests),
@@ -155,7 +155,7 @@ pub(super) static TABLE: &[Row] = &[
     tests(release(8, 2), "deployment::rollback_check").needs(&[&JAVA_3_4, &TLS_TOOLS]),
     ignored(release(2, 5), "deployment::rollback_check").needs(&[&OLD_JAVA, &JAVA_3_10]).with(&[Threads(2)]),
     tests(Ci, "deployment::rolling_migration").needs(&[&JAVA_CLIENTS, &KAZOO, &GO, &C_CLIENT, &PORCUPINE]).with(&[SEQUENTIAL]),
-    ignored(release(2, 2), "deployment::rolling_migration").with(&[Threads(2)]),
+    ignored(release(2, 4), "deployment::rolling_migration").with(&[Threads(2)]),
     ignored(release(2, 3), "deployment::upgrade").named("upgrade").needs(&[&JAVA_CLIENTS, &KAZOO, &GO, &C_CLIENT, &PORCUPINE]).with(&[After(PREVIOUS_BUILD), SEQUENTIAL]),
 
     tests(Ci, "ensemble::elections").needs(&[&JAVA]),
@@ -229,7 +229,7 @@ pub(super) static TABLE: &[Row] = &[
     tests(Ci, "storage::corruption"),
     tests(Ci, "storage::crash_recovery").containing("kill_9_neither_loses_nor_repeats").needs(&[&JDK]).with(&[DebugServer]),
     tests(Ci, "storage::crash_recovery").needs(&[&JAVA]),
-    tests(Ci, "storage::data_directories").needs(&[&JAVA]).with(&[Background]),
+    tests(release(2, 3), "storage::data_directories").needs(&[&JAVA]),
     ignored(Soak, "storage::data_directories").containing("java39_reads_java39").named("ZooKeeper's files"),
     ignored(Soak, "storage::data_directories").containing("java_tools_read_java_files").named("ZooKeeper's tools"),
     ignored(release(2, 2), "storage::data_directories").with(&[Threads(2)]),
