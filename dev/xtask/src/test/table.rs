@@ -208,7 +208,7 @@ pub(super) static TABLE: &[Row] = &[
 
     tests(Ci, "security::audit").needs(&[&JAVA]).with(&[Background]),
     tests(Ci, "security::authorization").needs(&[&JAVA, &TLS_TOOLS]),
-    tests(release(8, 1), "security::certificate_validation").needs(&[&JAVA, &TLS_TOOLS]),
+    tests(Ci, "security::certificate_validation").needs(&[&JAVA, &TLS_TOOLS]).with(&[Background]),
     tests(Ci, "security::cves").needs(&[&JAVA]),
     tests(release(8, 2), "security::drills").needs(&[&KDC, &EXT4]).with(&[Threads(2)]),
     ignored(release(2, 9), "security::drills"),
