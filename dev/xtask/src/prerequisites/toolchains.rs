@@ -11,29 +11,30 @@ pub(crate) struct Toolchain {
     /// The oldest version that is accepted.
     version: &'static str,
     /// Prints the version as its first number.
-    command: [&'static str; 2],
+    command: &'static [&'static str],
 }
 
 const fn toolchain(
     name: &'static str,
     version: &'static str,
-    command: [&'static str; 2],
+    command: &'static [&'static str],
 ) -> Toolchain {
     Toolchain { name, version, command }
 }
 
-pub(super) const GCC: Toolchain = toolchain("GCC", "16", ["gcc", "-dumpfullversion"]);
-pub(super) const GXX: Toolchain = toolchain("G++", "16", ["g++", "-dumpfullversion"]);
-pub(super) const CMAKE: Toolchain = toolchain("CMake", "4.4", ["cmake", "--version"]);
-pub(super) const GO: Toolchain = toolchain("Go", "1.27", ["go", "version"]);
-pub(super) const JDK: Toolchain = toolchain("JDK", "25", ["javac", "--version"]);
-pub(super) const JAVA: Toolchain = toolchain("Java", "25", ["java", "--version"]);
-pub(super) const MAVEN: Toolchain = toolchain("Maven", "3.10", ["mvn", "--version"]);
-pub(super) const NODE: Toolchain = toolchain("Node.js", "26", ["node", "--version"]);
+pub(super) const GCC: Toolchain = toolchain("GCC", "16", &["gcc", "-dumpfullversion"]);
+pub(super) const GXX: Toolchain = toolchain("G++", "16", &["g++", "-dumpfullversion"]);
+pub(super) const CMAKE: Toolchain = toolchain("CMake", "4.4", &["cmake", "--version"]);
+pub(super) const GO: Toolchain = toolchain("Go", "1.27", &["go", "version"]);
+pub(super) const JDK: Toolchain = toolchain("JDK", "25", &["javac", "--version"]);
+pub(super) const JAVA: Toolchain = toolchain("Java", "25", &["java", "--version"]);
+/// Without `-B`, the version may follow a colour code.
+pub(super) const MAVEN: Toolchain = toolchain("Maven", "3.10", &["mvn", "-B", "--version"]);
+pub(super) const NODE: Toolchain = toolchain("Node.js", "26", &["node", "--version"]);
 pub(super) const PYTHON: Toolchain = toolchain(
     "Python",
     include_str!("../../../../.python-version").trim_ascii(),
-    ["python3", "--version"],
+    &["python3", "--version"],
 );
 
 /// # Errors
@@ -56,9 +57,9 @@ pub(super) fn check<'a>(toolchains: impl Iterator<Item = &'a Toolchain>) -> Resu
 
 impl Toolchain {
     fn problem(&self) -> Option<String> {
-        let [program, option] = self.command;
+        let mut command = Command::new(self.command[0]);
         // Version managers choose by the directory.
-        let output = text(Command::new(program).arg(option).current_dir(workspace()));
+        let output = text(command.args(&self.command[1..]).current_dir(workspace()));
         self.judge(output.as_deref().ok())
     }
 
@@ -103,8 +104,8 @@ mod tests {
 
     #[test]
     fn the_error_names_each_missing_toolchain_once() {
-        let missing = toolchain("Cobol", "2", ["/no/such/program", "-v"]);
-        let old = toolchain("Echo", "2", ["echo", "1.9"]);
+        let missing = toolchain("Cobol", "2", &["/no/such/program", "-v"]);
+        let old = toolchain("Echo", "2", &["echo", "1.9"]);
         let error = check([&old, &missing, &old].into_iter()).unwrap_err();
 
         let expected = "\n  Cobol 2 or newer is needed, but `/no/such/program -v` cannot be run\n  \
