@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -189,6 +189,8 @@ struct Shared {
     addresses: Mutex<Vec<SocketAddr>>,
     started: Instant,
     stop: AtomicBool,
+    /// Each client holds it for reading during a request, and only pings while it cannot.
+    pause: RwLock<()>,
     acknowledged: AtomicU64,
     next_value: AtomicU64,
     shape: LoadOptions,
@@ -211,6 +213,7 @@ impl RecordedLoad {
             addresses: Mutex::new(addresses.to_vec()),
             started: Instant::now(),
             stop: AtomicBool::new(false),
+            pause: RwLock::default(),
             acknowledged: AtomicU64::new(0),
             next_value: AtomicU64::new(1),
             shape: shape.clone(),
@@ -241,6 +244,12 @@ impl RecordedLoad {
             self.acknowledged() - before
         );
         started.elapsed()
+    }
+
+    /// Runs `work` while no request is outstanding. The sessions stay alive.
+    pub fn pause_during(&self, work: impl FnOnce()) {
+        let _paused = self.shared.pause.write();
+        work();
     }
 
     /// Stops the load once every client has its reply or has timed out.
@@ -339,7 +348,13 @@ impl Worker {
                 std::thread::sleep(Duration::from_millis(50));
                 continue;
             }
-            if self.step().is_err() {
+
+            let shared = Arc::clone(&self.shared);
+            let outcome = match shared.pause.try_read() {
+                Ok(_running) => self.step(),
+                Err(_) => self.ping(),
+            };
+            if outcome.is_err() {
                 self.connection = None;
                 self.summary.reconnections += 1;
                 continue;
@@ -352,16 +367,19 @@ impl Worker {
 
     fn keep_session_alive(mut self, keep_alive: &Weak<()>) {
         while keep_alive.strong_count() > 0 && self.session.is_some() {
-            if let Some(connection) = &mut self.connection {
-                connection.send(&request::ping().frame(-2));
-                if connection.receive(self.shared.shape.timeout).is_err() {
-                    self.connection = None;
-                }
-            } else {
+            if self.connection.is_none() {
                 let _ = self.connect();
+            } else if self.ping().is_err() {
+                self.connection = None;
             }
             std::thread::sleep(Duration::from_millis(500));
         }
+    }
+
+    fn ping(&mut self) -> Result<(), ConnectionLoss> {
+        let connection = self.connection.as_mut().ok_or(ConnectionLoss)?;
+        connection.send(&request::ping().frame(-2));
+        connection.receive(self.shared.shape.timeout).map(drop).map_err(|_| ConnectionLoss)
     }
 
     fn report(&mut self, text: String) {

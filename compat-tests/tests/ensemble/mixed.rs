@@ -22,6 +22,19 @@ fn kill_after_logging(ensemble: &mut Ensemble, index: usize, prefix: &'static st
     ensemble.kill(index);
 }
 
+/// Starts a member again while the load runs.
+///
+/// ZooKeeper 3.8.0 fails in the synchronisation if a ZooKeeper leader has outstanding proposals
+/// (ZOOKEEPER-4394), and its tree may lack transactions afterwards. So the load pauses for that pair.
+fn rejoin(ensemble: &mut Ensemble, load: &RecordedLoad, index: usize) {
+    let subject = |index: usize| ensemble.members[index].server.subject;
+    if subject(index) == Java38 && subject(ensemble.wait_for_leader()) != server_under_test() {
+        load.pause_during(|| ensemble.start(index));
+    } else {
+        ensemble.start(index);
+    }
+}
+
 /// Kills followers, leader and observers in turn, under load. The last voter leads at first.
 fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]) {
     // Allows a DIFF however much the load writes while a member restarts.
@@ -45,7 +58,7 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
     kill_after_logging(&mut ensemble, 0, "follower");
     let positions = ensemble.log_positions();
     load.wait_for(100, "a follower is killed");
-    ensemble.start(0);
+    rejoin(&mut ensemble, &load, 0);
     assert_eq!(
         ensemble.synchronisation(first_leader, 0, &positions),
         Synchronisation::Diff,
@@ -63,7 +76,7 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
     assert_ne!(leader, first_leader);
     load.wait_for(100, "another one leads");
     let positions = ensemble.log_positions();
-    ensemble.start(first_leader);
+    rejoin(&mut ensemble, &load, first_leader);
     let sync_kind = ensemble.synchronisation(leader, first_leader, &positions);
     println!("  the former leader was synchronised by {sync_kind:?}");
     assert_eq!(ensemble.mode(first_leader), Some(Mode::Follower), "{}", ensemble.modes());
@@ -594,7 +607,7 @@ fn run_shadow_observer(name: &str, java: Subject) {
     ensemble.resume(3);
     ensemble.kill(2);
     load.wait_for(300, "another member leads");
-    ensemble.start(2);
+    rejoin(&mut ensemble, &load, 2);
     ensemble.wait_until_serving(3);
     let mut writer = SequentialWriter::open(&ensemble, 3, "through-shadow");
     writer.write(150);
