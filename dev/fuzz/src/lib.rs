@@ -156,13 +156,7 @@ pub fn log(bytes: &[u8]) {
             let _ = LoggedTxn::read(record.payload);
         }
     });
-    let trust_empty = OpenOptions {
-        autocreate_directories: true,
-        autocreate_database: true,
-        trust_empty_snapshot: true,
-        is_member: false,
-        id_among_voters: None,
-    };
+    let trust_empty = OpenOptions { trust_empty_snapshot: true, ..OpenOptions::default() };
     for first in [1u64, 0x1_0000_0001] {
         let name = format!("log.{first:x}");
         if let Ok(recovered) = recovery::recover(&[(&name, bytes)], &trust_empty) {
@@ -209,13 +203,7 @@ pub fn snapshot(bytes: &[u8]) {
     for name in ["snapshot.0", "snapshot.1.gz", "snapshot.1.snappy"] {
         let _ = recovery::recover(
             &[(name, bytes)],
-            &OpenOptions {
-                autocreate_directories: true,
-                autocreate_database: true,
-                trust_empty_snapshot: false,
-                is_member: false,
-                id_among_voters: None,
-            },
+            &OpenOptions { trust_empty_snapshot: false, ..OpenOptions::default() },
         );
     }
 }

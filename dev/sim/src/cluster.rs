@@ -63,6 +63,7 @@ use crate::reactors::ConnectionEvent;
 use crate::read_your_writes::ReadYourWritesChecker;
 use crate::server_parts::{self, ExitReason};
 use crate::session_timeouts::{ActivityReport, SessionTimeoutChecker};
+use crate::start;
 use crate::torn_checksum::is_torn_checksum;
 use crate::trace::trace;
 use bytes::Bytes;
@@ -76,7 +77,7 @@ use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Disk as _, OpenMode, end_of_data};
-use oxkeeper_store::{DiskRef, OpenOptions};
+use oxkeeper_store::{DiskRef, Role as StartRole};
 use oxkeeper_zab::{
     Config, DroppedProposals, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet,
     PeerStep, Role, Sid, SyncJob, SyncPlan, lease,

@@ -7,7 +7,7 @@ use crate::member::{Event, Serving};
 use crate::model::Model;
 use crate::observations::Observations;
 use crate::quorums::is_quorum_of;
-use crate::server_parts::Recovery;
+use crate::start::Recovery;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_proto::lineage::EpochStart;

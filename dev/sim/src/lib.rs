@@ -3,7 +3,7 @@
 //!
 //! - `cluster`, `standalone`: schedule the steps and inject the faults of an ensemble or a single
 //!   server.
-//! - `member`, `process`: the server processes, built from `server_parts` and `reactors`.
+//! - `member`, `process`: the server processes, built from `start`, `server_parts` and `reactors`.
 //! - `client`: clients with a random workload. `observations` records their reads and watch events,
 //!   for comparison with the reference tree in `model`.
 //! - `cluster_oracle`, `oracle`: check the invariants of replication and recovery.
@@ -105,6 +105,7 @@ mod server_parts;
 mod session_timeouts;
 mod shrink;
 mod standalone;
+mod start;
 mod torn_checksum;
 mod trace;
 mod wrong_tree;

@@ -12,18 +12,16 @@ use crate::mutants;
 use crate::overload::Overload;
 use crate::reactors::{ConnectionEvent, Reactors};
 use crate::server_parts::{
-    self, ExitReason, MAX_LENGTH, PRE_ALLOC_BYTES, Recovery, Snapshots, Work, WriterState,
-    core_options, schemes, tree_options,
+    self, ExitReason, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshots, Work, WriterState, core_options,
+    schemes, tree_options,
 };
+use crate::start::{self, Recovery};
 use crate::trace::trace;
 use crate::wrong_tree::{corrected_digest, is_wrong};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::writer::LogEntry;
-use oxkeeper_ledger::{
-    Ledger, LedgerOptions, Received, ReplayTarget, accept_known_mismatch, restore_proposed_config,
-    write_config_znode,
-};
+use oxkeeper_ledger::{Ledger, LedgerOptions, Membership, Received, Started};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{EpochStarts, KeyRecord, SessionId, Standing, Zxid};
 use oxkeeper_replica::core::effects::Effects;
@@ -35,7 +33,7 @@ use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::reload::State;
 use oxkeeper_replica::wire::request::Now;
-use oxkeeper_store::{DiskRef, EpochError, LogOptions, OpenOptions, Store};
+use oxkeeper_store::{DiskRef, LogOptions, Store};
 use oxkeeper_tree::{ReapCursor, ShrinkCursor, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
@@ -202,7 +200,7 @@ pub(crate) struct Member {
     /// The active configuration, and the last proposed one.
     members: Config,
     last_seen: Option<Config>,
-    reconfig_enabled: bool,
+    membership: Membership,
     /// What the member is doing, for the statistics of power cuts.
     pub phase: &'static str,
     pub events: Vec<Event>,
@@ -231,8 +229,8 @@ pub(crate) struct Member {
 impl Member {
     /// Starts a member like the server, in the ensemble that its configuration files name.
     ///
-    /// `disables_autocreate`: `db.autocreate` is off, so that an empty directory counts as a lost
-    /// one. `handoff`: what the process before a reload has left.
+    /// `autocreate` is the option `db.autocreate`, and `handoff` is what the process before a reload
+    /// has left.
     ///
     /// # Errors
     /// What ends the server.
@@ -242,32 +240,21 @@ impl Member {
         options: &MemberOptions,
         now: Now,
         seed: u64,
-        disables_autocreate: bool,
+        autocreate: Option<bool>,
         handoff: Option<&State>,
     ) -> Result<(Self, Recovery), ExitReason> {
-        let (mut files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
-        let (store, mut tree, mut recovery) = server_parts::open_until(
-            disk,
-            &OpenOptions {
-                autocreate_database: !disables_autocreate,
-                is_member: true,
-                ..OpenOptions::default()
-            },
-            handoff.and_then(State::applied).map(|at| ReplayTarget { at, may_have_tail: true }),
-        )?;
+        let (mut files, known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
+        let config = known.active.clone();
+        let membership = Membership { me: sid, known, reconfig_enabled: options.reconfig_enabled };
+        let mut start_options = start::options(disk, membership.role(), now.wall_ms);
+        start_options.open.autocreate_database = autocreate;
+        start_options.membership = Some(membership.clone());
+        start_options.applied = handoff.and_then(State::applied);
 
-        let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
-        let mut durable =
-            oxkeeper_ledger::load_durable_state(&store, sid, false, tree.last_mismatch()).map_err(
-                |error| match error {
-                    EpochError::Io(_) => ExitReason::Recovery(error.to_string()),
-                    EpochError::Invalid(_) => ExitReason::Corrupt(error.to_string()),
-                },
-            )?;
-        durable.wall_offset_ms = now.wall_ms - now.mono_ms.cast_signed();
-        if !accept_known_mismatch(&mut tree, &store, true) && !recovery.digest_matches {
-            durable.mark_diverged();
-        }
+        let (started, mut recovery) = start::start(disk, &start_options)?;
+        let durable = started.durable_state(now.wall_ms - now.mono_ms.cast_signed());
+        let durable = durable.expect("a member");
+        let Started { store, tree, member: verdict, last_seen, .. } = started;
         let is_whole = recovery.mismatches == 0 && !recovery.has_orphans;
         assert!(
             is_whole || durable.standing == Standing::Gap || options.expects_mismatches,
@@ -275,12 +262,6 @@ impl Member {
             recovery.mismatches
         );
 
-        if options.reconfig_enabled {
-            restore_proposed_config(sid, &mut known, &tree, durable.current);
-        }
-
-        let config = known.active;
-        let last_seen = known.last_seen;
         let peer_options = PeerOptions {
             // Like Java, a server that the configuration does not name follows as long as the
             // leader takes it.
@@ -291,6 +272,10 @@ impl Member {
             ..options.peer_options(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
+        assert!(
+            peer.own_vote() == verdict.map(|it| it.vote()) || mutants::changes_votes(),
+            "a member votes as its verdict says"
+        );
 
         files.disk = store.data_directories().clone();
         let store = Arc::new(Mutex::new(store));
@@ -301,13 +286,9 @@ impl Member {
             reserve_bytes: 0,
         };
         let ledger = Ledger::new(store.clone(), LedgerOptions { tree: tree_options(), log })
-            .map_err(|error| start(&error))?;
+            .map_err(|error| ExitReason::Recovery(error.to_string()))?;
 
         let schemes = schemes(options.reconfig_enabled);
-        if options.reconfig_enabled {
-            write_config_znode(sid, &config, known.is_edited, &mut tree, now.wall_ms);
-        }
-
         let mut core_options = CoreOptions {
             local_sessions: options.local_sessions,
             read_only_after_ms: options.read_only_after_ms,
@@ -363,7 +344,7 @@ impl Member {
             files,
             members: config,
             last_seen,
-            reconfig_enabled: options.reconfig_enabled,
+            membership,
             phase: "looking",
             events: Vec::new(),
             peer_steps: Vec::new(),

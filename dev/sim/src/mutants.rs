@@ -56,6 +56,12 @@ pub(crate) fn keeps_tree(step: DiskStep) -> bool {
     mutant!(SnapKeptInMemory) && step == DiskStep::AbandonSnapshot
 }
 
+/// Returns whether a mutant lets a member vote against its verdict. Only the invariants that this
+/// breaks may find it.
+pub(crate) fn changes_votes() -> bool {
+    mutant!(GapVotes) || mutant!(RestoredOutranksMembers)
+}
+
 /// Returns the disk of a member, on which mutants lose operations.
 pub(crate) fn disk(disk: &SimDisk) -> DiskRef {
     let mutants = [

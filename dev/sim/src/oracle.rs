@@ -5,7 +5,7 @@ use crate::client::ClientEvent;
 use crate::model::{ClickHouseCounts, Model};
 use crate::observations::Observations;
 use crate::process::Event;
-use crate::server_parts::Recovery;
+use crate::start::Recovery;
 use bytes::Bytes;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};

@@ -7,13 +7,14 @@
 
 use crate::reactors::{ConnectionEvent, Reactors};
 use crate::server_parts::{
-    self, ExitReason, MAX_LENGTH, MAX_UNRECORDED_BYTES, PRE_ALLOC_BYTES, Recovery, Snapshots,
-    WriterState, core_options, schemes, tree_options,
+    self, ExitReason, MAX_LENGTH, MAX_UNRECORDED_BYTES, PRE_ALLOC_BYTES, Snapshots, WriterState,
+    core_options, schemes, tree_options,
 };
+use crate::start::{self, Recovery};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::writer::{DurableBatch, Halt, LogEntry, SnapshotStatus, Writer};
-use oxkeeper_ledger::{Ledger, LedgerError, LedgerOptions};
+use oxkeeper_ledger::{Ledger, LedgerError, LedgerOptions, Started};
 use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::effects::Effects;
 use oxkeeper_replica::core::{Core, Input, SliceLimits};
@@ -23,7 +24,7 @@ use oxkeeper_replica::execution::inbox::{Item, Service};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::txn_log::ZeroAhead;
-use oxkeeper_store::{DiskRef, LogOptions, OpenOptions, Store};
+use oxkeeper_store::{DiskRef, LogOptions, Role, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ConfigStep, DiskStep, PeerStep};
 use std::convert::Infallible;
@@ -70,7 +71,8 @@ impl Process {
         slices: SliceLimits,
         seed: u64,
     ) -> Result<(Self, Recovery), ExitReason> {
-        let (store, tree, start) = server_parts::open(disk, &OpenOptions::default())?;
+        let options = start::options(disk, Role::Standalone, now.wall_ms);
+        let (Started { store, tree, .. }, start) = start::start(disk, &options)?;
 
         let log = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,

@@ -1,27 +1,21 @@
-//! Code shared by simulated members and standalone servers: recovery, options and incremental
-//! snapshots.
+//! Code shared by simulated members and standalone servers: options and incremental snapshots.
 
 use crate::layout;
 use crate::random::Random;
-use bytes::Bytes;
+use crate::start::{Recovery, read_history};
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_ledger::writer::{self, DurableBatch, ReplayStats, ScheduleOptions, SnapshotStatus};
-use oxkeeper_ledger::{
-    Ledger, LedgerError, ReplayOutcome, ReplayTarget, replay_to, set_snapshot_zxid,
-    write_tree_snapshot,
-};
-use oxkeeper_proto::txn::DIGEST_VERSION;
+use oxkeeper_ledger::{Ledger, LedgerError, write_tree_snapshot};
 use oxkeeper_proto::{KeyRecord, SessionKey, Zxid};
 use oxkeeper_replica::core::{CoreOptions, SliceLimits};
 use oxkeeper_replica::execution::prepare::PrepareOptions;
-use oxkeeper_replica::wire::request::ConnId;
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
-use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
-use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store, session_key};
+use oxkeeper_store::snapshot::{SnapshotFormat, SnapshotWriter};
+use oxkeeper_store::{DiskRef, Role, Store, session_key};
 use oxkeeper_tree::{Tree, TreeOptions, View};
-use oxkeeper_zab::{SessionKeyOptions, Tail};
+use oxkeeper_zab::SessionKeyOptions;
 use std::convert::Infallible;
 use std::io::Write as _;
 use std::sync::{Arc, Mutex};
@@ -66,110 +60,8 @@ impl ExitReason {
     }
 }
 
-/// The result of recovery at startup.
-pub(crate) struct Recovery {
-    /// The zxid of the snapshot that was loaded.
-    pub snapshot: Zxid,
-    /// The files show that they once contained more.
-    pub is_incomplete: bool,
-    /// A corrupt snapshot keeps the member from voting.
-    pub has_corrupt_snapshot: bool,
-    /// There are ephemerals without a session, which an exact snapshot with all of its log does not
-    /// have.
-    pub has_orphans: bool,
-    /// The tree has the digest of the last transaction.
-    pub digest_matches: bool,
-    /// The transactions behind the snapshot.
-    pub records: Vec<(Zxid, Bytes)>,
-    /// Those of them that a reload has left unapplied; `None` after any other start.
-    pub tail: Option<Tail>,
-    /// What has become of each connection that a reload has passed on.
-    pub adopted: Vec<Option<ConnId>>,
-    /// The last zxid.
-    pub last: Zxid,
-    /// The number of transactions whose digest was not the tree's.
-    pub mismatches: usize,
-}
-
 pub(crate) fn tree_options() -> TreeOptions {
     TreeOptions { extended_types: true, ..TreeOptions::default() }
-}
-
-/// Opens a directory like the server, and writes a first snapshot if needed.
-///
-/// # Errors
-/// The reason why the server exits.
-pub(crate) fn open(
-    disk: &DiskRef,
-    options: &OpenOptions,
-) -> Result<(Store, Tree, Recovery), ExitReason> {
-    open_until(disk, options, None)
-}
-
-/// Does the same as [`open`], but stops where the process before a reload has.
-///
-/// # Errors
-/// Those of [`open`].
-pub(crate) fn open_until(
-    disk: &DiskRef,
-    options: &OpenOptions,
-    stop: Option<ReplayTarget>,
-) -> Result<(Store, Tree, Recovery), ExitReason> {
-    let opened =
-        oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
-            .map_err(|error| match error {
-                OpenError::Corrupt(corruption) => ExitReason::Corrupt(corruption.to_string()),
-                other => ExitReason::Recovery(other.to_string()),
-            })?;
-
-    let mut tree = match opened.snapshot {
-        Some(snapshot) => {
-            let mut tree: Tree = snapshot.state;
-            set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
-            tree
-        }
-        None => Tree::new(tree_options()),
-    };
-
-    let found = opened.store.startup_findings();
-    let is_incomplete = found.unfinished.or(found.corrupt_snapshot).is_some();
-    let mut start = Recovery {
-        is_incomplete,
-        has_corrupt_snapshot: found.corrupt_snapshot.is_some(),
-        has_orphans: false,
-        digest_matches: true,
-        snapshot: tree.last_zxid(),
-        records: Vec::new(),
-        tail: None,
-        adopted: Vec::new(),
-        last: opened.last_zxid,
-        mismatches: 0,
-    };
-
-    let records = &mut start.records;
-    let mismatches = &mut start.mismatches;
-    let ReplayOutcome { digests_match, tail, .. } = replay_to(
-        &mut tree,
-        &opened.store,
-        &opened.log,
-        stop,
-        |zxid, payload| records.push((zxid, Bytes::copy_from_slice(payload))),
-        |_| *mismatches += 1,
-    )
-    .expect("a logged transaction can be read");
-    if tail.is_none() {
-        tree.set_last_zxid(opened.last_zxid);
-    }
-    start.digest_matches = digests_match;
-    start.tail = tail;
-    start.has_orphans = !tree.orphaned_owners().is_empty();
-
-    let mut store = opened.store;
-    if opened.needs_snapshot {
-        write_snapshot(&mut store, &mut tree)
-            .map_err(|error| ExitReason::Recovery(error.to_string()))?;
-    }
-    Ok((store, tree, start))
 }
 
 /// Writes a snapshot of the tree.
@@ -180,7 +72,7 @@ pub(crate) fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Res
     let zxid = tree.last_zxid();
     let digest = tree.digest();
     let writer = store.snapshot_writer(zxid, Compression::None)?;
-    let file = write_tree_snapshot(tree, writer, end(zxid, digest))?;
+    let file = write_tree_snapshot(tree, writer, SnapshotFormat::default().end(zxid, digest))?;
     store.mark_verified(&file);
     Ok(())
 }
@@ -191,7 +83,7 @@ pub(crate) fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Res
 /// When the disk fails.
 pub(crate) fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
     let shared: DiskRef = Arc::new(disk.clone());
-    let (mut store, mut tree, _) = open(&shared, &OpenOptions::default()).expect("an empty disk");
+    let (mut store, mut tree, _) = read_history(&shared, Role::Standalone).expect("an empty disk");
     tree.set_last_zxid(zxid);
     write_snapshot(&mut store, &mut tree).expect("a disk without faults");
 
@@ -203,13 +95,6 @@ pub(crate) fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
         .expect("a disk without faults");
     drop(store);
     disk.crash();
-}
-
-fn end(zxid: Zxid, digest: u64) -> SnapshotEnd {
-    SnapshotEnd {
-        digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
-        last_zxid: Some(zxid),
-    }
 }
 
 /// Returns the authentication schemes. With `skip_acl` everybody may do everything.
@@ -346,7 +231,8 @@ impl Snapshots {
         }
 
         tree.end_view(task.view);
-        let file = task.writer.and_then(|writer| writer.finish(end(task.zxid, task.digest)).ok());
+        let end = SnapshotFormat::default().end(task.zxid, task.digest);
+        let file = task.writer.and_then(|writer| writer.finish(end).ok());
         self.has_failed = file.is_none();
         if let Some(file) = file {
             store.lock().expect("one thread").mark_verified(&file);

@@ -1,12 +1,13 @@
 //! Makes a tree silently wrong, as a ZooKeeper bug can. The wrong znode is one that no client uses,
 //! so all other checks still apply.
 
-use crate::server_parts::{self, tree_options};
+use crate::server_parts::tree_options;
+use crate::start::read_history;
 use oxkeeper_ledger::write_tree_snapshot;
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_store::snapshot::SnapshotEnd;
-use oxkeeper_store::{DiskRef, OpenOptions};
+use oxkeeper_store::{DiskRef, Role};
 use oxkeeper_tree::{NoopSink, Tree};
 
 const PATH: &str = "/zookeeper";
@@ -38,8 +39,7 @@ fn falsify(tree: &mut Tree, has_orphan: bool) {
 /// it. With `has_orphan`, one znode of that tree is ephemeral and lacks its session. Returns `None`
 /// if the disk fails.
 pub(crate) fn falsify_files(disk: &DiskRef, has_orphan: bool) -> Option<()> {
-    let options = OpenOptions { is_member: true, ..OpenOptions::default() };
-    let (mut store, mut tree, recovery) = server_parts::open(disk, &options).ok()?;
+    let (mut store, mut tree, recovery) = read_history(disk, Role::VOTER).ok()?;
     falsify(&mut tree, has_orphan);
 
     let writer = store.staged_snapshot_writer(recovery.last).ok()?;

@@ -1,6 +1,7 @@
 //! `oxkeeper restore`.
 
 mod members;
+mod vote;
 
 use super::actions::{directories, path, text, zxid};
 use super::backup::{print_notes, server_directories};
@@ -66,8 +67,12 @@ pub(super) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 
     if let Some(target) = target {
         write_restored(matches, &mut restored, &from, &target, members.as_ref())?;
-    } else if let Some(survivor) = survivor.filter(|_| point == restore::Point::End) {
-        say!("{}", survivor.describe_vote(restored.zxid));
+    } else if let Some(survivor) =
+        survivor.filter(|_| point == restore::Point::End && from.data.is_dir())
+    {
+        // The start loads a tree of its own.
+        drop(restored);
+        say!("{}", vote::describe(survivor.directories));
     }
     Ok(0)
 }

@@ -60,7 +60,7 @@ fn apply(tree: &mut Tree, txn: Txn<'_>) {
 
 /// Replaces a member's history by the snapshot of a wrong tree, as if a leader had sent it.
 fn falsify(directories: &Directories, change: impl FnOnce(&mut Tree)) {
-    let options = OpenOptions { is_member: true, ..OpenOptions::default() };
+    let options = OpenOptions { role: oxkeeper_store::Role::VOTER, ..OpenOptions::default() };
     let mut opened =
         oxkeeper_ledger::open(&RealDisk::shared(), directories, &options, TreeOptions::default())
             .unwrap();

@@ -90,7 +90,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         },
         ensemble,
         former_member_id: services.former_member_id,
-        has_autocreate_override: config.storage.new_member_votes,
+        has_autocreate_override: config.storage.db_autocreate == Some(true),
         membership_wait,
         longest_turn_ms: longest_turn_ms(dispatcher, now.mono_ms),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),

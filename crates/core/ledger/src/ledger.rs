@@ -6,8 +6,8 @@
 //! snapshot and the log after it are *staged* while they are on disk but ignored by recovery. They
 //! are *adopted* when they replace the old files at the end of the synchronisation.
 
-use crate::known_mismatch::resume_recorded_mismatch;
 use crate::mismatch_log::MismatchLog;
+use crate::open::resume_recorded_mismatch;
 use crate::receive::Received;
 use crate::replay::{replay, set_snapshot_zxid, write_tree_snapshot};
 use crate::running_tree::RunningTree;
@@ -541,7 +541,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
     let mut tree = crate::load(&mut reader, options).map_err(|error| failed(&error))?;
     let end = reader.finish().map_err(|error| failed(&error))?;
     set_snapshot_zxid(&mut tree, zxid, end.digest);
-    resume_recorded_mismatch(&mut tree, store, zxid);
+    resume_recorded_mismatch(&mut tree, &store.reread_evidence(), zxid);
 
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
     let mut mismatches = MismatchLog::default();
@@ -559,15 +559,15 @@ mod tests {
     use oxkeeper_proto::Standing;
     use oxkeeper_store::disk::sim::SimDisk;
     use oxkeeper_store::names::Compression;
-    use oxkeeper_store::{Directories, DiskRef, OpenOptions};
-    use oxkeeper_zab::Sid;
+    use oxkeeper_store::{Directories, DiskRef, OpenOptions, Role};
+    use oxkeeper_zab::DurableState;
 
     /// A member with a corrupt log must not end when its leader goes during the installation of a
     /// snapshot.
     #[test]
     fn a_member_without_a_history_survives_an_unfinished_snapshot() {
         let disk: DiskRef = Arc::new(SimDisk::new());
-        let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
+        let options = OpenOptions { autocreate_database: Some(false), ..OpenOptions::default() };
         let opened = Store::open(&disk, &Directories::single("/data"), &options, |_| {
             Err::<((), SnapshotEnd), _>("no snapshot".to_owned())
         })
@@ -603,6 +603,14 @@ mod tests {
         let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
         Store::open(disk, &Directories::single("/data"), &OpenOptions::default(), load)
             .expect("opens")
+    }
+
+    fn start_member(disk: &DiskRef) -> (Store, DurableState) {
+        let mut options = crate::StartOptions::new(Directories::single("/data"), 0);
+        options.open.role = Role::VOTER;
+        let started = crate::start(disk, &options, &mut |_| {}).unwrap();
+        let durable = started.durable_state(0).unwrap();
+        (started.store, durable)
     }
 
     /// The creation of session 1.
@@ -735,8 +743,7 @@ mod tests {
             ));
         }
         drop(ledger);
-        let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false, None)
-            .expect("valid files");
+        let (_, epochs) = start_member(&disk);
         assert_eq!((epochs.accepted, epochs.current), (3, 2));
     }
 
@@ -769,17 +776,14 @@ mod tests {
         ledger.close().unwrap();
         sim.corrupt_byte("/data/version-2/snapshot.100000001".as_ref(), 100, |byte| byte ^ 4);
 
-        let start = |is_member| {
-            let open_options = OpenOptions { is_member, ..OpenOptions::default() };
-            crate::open(&disk, &Directories::single("/data"), &open_options, options.tree)
-        };
-        assert!(matches!(start(false), Err(OpenError::Corrupt(_))));
+        let standalone = OpenOptions::default();
+        let opened = crate::open(&disk, &Directories::single("/data"), &standalone, options.tree);
+        assert!(matches!(opened, Err(OpenError::Corrupt(_))));
 
         // Neither `initialize`, an aborted SNAP nor a restart gives the vote back.
         disk.open("/data/initialize".as_ref(), oxkeeper_store::disk::OpenMode::Create).unwrap();
         for end in [DiskStep::AbandonSnapshot, DiskStep::CommitEpoch(2)] {
-            let store = start(true).unwrap().store;
-            let durable = crate::load_durable_state(&store, Sid(1), false, None).unwrap();
+            let (store, durable) = start_member(&disk);
             assert!(durable.standing == Standing::Gap && durable.has_diverged);
 
             let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options.clone()).unwrap();
@@ -789,8 +793,7 @@ mod tests {
             assert_eq!(writer.is_err(), end == DiskStep::AbandonSnapshot);
         }
 
-        let durable =
-            crate::load_durable_state(&start(true).unwrap().store, Sid(1), false, None).unwrap();
+        let (_, durable) = start_member(&disk);
         assert!(durable.standing == Standing::Whole && !durable.has_diverged);
     }
 
@@ -833,16 +836,10 @@ mod tests {
         for (nth, seed) in (0..40).flat_map(|nth| (0..4).map(move |seed| (nth, seed))) {
             let sim = SimDisk::new();
             let disk: DiskRef = Arc::new(sim.clone());
-            let opened = open(&disk);
-            let mut tree = Tree::new(TreeOptions::default());
-            let writer =
-                opened.store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
-            write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).expect("writes");
-            assert!(crate::load_durable_state(&opened.store, Sid(1), false, None).is_ok());
+            let (store, _) = start_member(&disk);
             let options =
                 LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
-            let mut ledger =
-                Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
+            let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options).expect("lists");
             for step in [
                 DiskStep::SaveAccepted(1),
                 DiskStep::CommitEpoch(1),
@@ -861,11 +858,8 @@ mod tests {
             let outcome = ledger.step(DiskStep::CommitEpoch(6), None, Zxid::ZERO, &mut || {});
             drop(ledger);
             sim.power_cut(seed);
-            let last = open(&disk).last_zxid;
-            let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false, None);
-            let epochs = epochs.unwrap_or_else(|corrupt| {
-                panic!("stopped before operation {nth}, seed {seed}: {corrupt}")
-            });
+            let (_, epochs) = start_member(&disk);
+            let last = epochs.last_zxid;
             if last == zxid {
                 assert!(outcome.is_err() && epochs.current == 3, "{epochs:?}");
                 old += 1;

@@ -1,7 +1,7 @@
-//! Connects the files of a server with its tree. [`Ledger`] owns a member's files and executes
-//! the core's disk steps, [`writer`] drives it, [`sync_learner`] sends a learner what it lacks,
-//! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the
-//! ensemble's configuration from the history.
+//! Connects the files of a server with its tree. [`start`] rebuilds the tree and judges the files,
+//! [`Ledger`] owns them afterwards and executes the core's disk steps, [`writer`] drives it,
+//! [`sync_learner`] sends a learner what it lacks, and [`SnapshotReceiver`] takes a leader's
+//! snapshot.
 //!
 //! `store` does not know the tree, and `tree` knows no files. Nothing here uses sockets, so the
 //! server and the simulator run the same code. Helper threads only speed up the loading of large
@@ -10,7 +10,6 @@
 #![forbid(unsafe_code)]
 
 mod catch_up;
-mod known_mismatch;
 mod ledger;
 mod load;
 mod members;
@@ -22,20 +21,17 @@ mod receive;
 mod replay;
 mod replayed_digests;
 mod running_tree;
-mod standalone;
-mod standing;
+mod start;
 mod stream;
 pub mod writer;
 
 pub use catch_up::{
     MAX_LOG_BYTES, SyncError, SyncOutcome, SyncResources, TakeSnapshot, sync_learner,
 };
-pub use known_mismatch::accept_known_mismatch;
 pub use ledger::{Ledger, LedgerError, LedgerOptions, StepOutcome, load_tree};
 pub use load::load;
-pub use members::{restore_proposed_config, write_config_znode};
 pub use mismatch_log::MismatchLog;
-pub use open::{open, open_after_reload};
+pub use open::open;
 pub use reader::{Incoming, LinkReader};
 pub use receive::{Received, SnapshotReceiver, is_snapshot_write_error};
 pub use replay::{
@@ -43,6 +39,8 @@ pub use replay::{
 };
 pub use replayed_digests::ReplayedDigests;
 pub use running_tree::trim_interval_bytes;
-pub use standalone::{ProvenLoss, StandaloneMismatch, check_standalone, remember_mismatch};
-pub use standing::load_durable_state;
+pub use start::{
+    Membership, Progress, StandaloneMismatch, StartError, StartOptions, Started, start,
+    start_without_tree,
+};
 pub use stream::{SharedTree, SnapshotStream, WaitForCapacity};

@@ -12,7 +12,7 @@ use oxkeeper_zab::{AddressMatch, Config, KnownConfigs, Sid};
 ///
 /// There are two sources: the file that the member wrote for the proposal, which `known.last_seen`
 /// has on entry, and `/zookeeper/config` in the tree. The later one that is valid wins.
-pub fn restore_proposed_config(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
+pub(crate) fn restore_proposed_config(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
     let proposed = known.last_seen.take();
     // An operator who lists members in zoo.cfg without a version overrides the tree, unless a file
     // shows that this member has seen a reconfiguration since. A corrupt membership record may
@@ -92,7 +92,7 @@ fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
 
 /// Writes the active configuration into `/zookeeper/config`, unless the tree has a later one of the
 /// same ensemble. If an operator has edited the active one, it replaces a later one too.
-pub fn write_config_znode(
+pub(crate) fn write_config_znode(
     me: Sid,
     active: &Config,
     is_edited: bool,

@@ -3,11 +3,11 @@
 //! A snapshot is *suspect* if its digest does not match the log, and *foreign* if it turns out to
 //! belong to another history. Foreign snapshots are skipped.
 
-use crate::known_mismatch::{resume_recorded_mismatch, unrecorded_at};
 use crate::replay::set_snapshot_zxid;
 use log::warn;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::LoggedTxn;
+use oxkeeper_store::recovery::evidence::Evidence;
 use oxkeeper_store::{Directories, DiskRef, LogHandoff, OpenError, OpenOptions, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 
@@ -34,7 +34,7 @@ pub fn open(
 ///
 /// # Errors
 /// As [`Store::open`].
-pub fn open_after_reload(
+pub(crate) fn open_after_reload(
     disk: &DiskRef,
     directories: &Directories,
     options: &OpenOptions,
@@ -46,8 +46,8 @@ pub fn open_after_reload(
         let mut opened = Store::open_excluding(disk, directories, options, foreign, handoff, load)?;
 
         // A snapshot from a recorded run of mismatches is expected to differ from the log.
-        if let Some(snapshot) = opened.snapshot.as_mut().filter(|_| options.is_member)
-            && resume_recorded_mismatch(&mut snapshot.state, &opened.store, snapshot.zxid)
+        if let Some(snapshot) = opened.snapshot.as_mut().filter(|_| options.role.is_member())
+            && resume_recorded_mismatch(&mut snapshot.state, opened.store.evidence(), snapshot.zxid)
         {
             opened.is_snapshot_suspect = false;
         }
@@ -63,7 +63,8 @@ pub fn open_after_reload(
         let name = suspect.name.clone();
         let zxid = suspect.zxid;
         let has_non_ascii_path = suspect.state.has_non_ascii_path();
-        let unrecorded = unrecorded_at(&opened.store, zxid).filter(|_| options.is_member);
+        let unrecorded =
+            unrecorded_at(opened.store.evidence(), zxid).filter(|_| options.role.is_member());
 
         // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
         // directory again. That is slow, but rare.
@@ -106,6 +107,29 @@ pub fn open_after_reload(
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Continues the recorded mismatch in a tree that was just loaded, if its snapshot lies in that
+/// run (`mismatch-survives-restart`). The log may have no transaction after the snapshot that would
+/// show it. Returns whether it does.
+pub(crate) fn resume_recorded_mismatch(
+    tree: &mut Tree,
+    evidence: &Evidence,
+    snapshot: Zxid,
+) -> bool {
+    let recorded = evidence.recorded_mismatch().filter(|range| range.contains(snapshot));
+    if let Some(range) = recorded {
+        tree.resume_mismatch(range.first);
+    }
+    recorded.is_some()
+}
+
+/// Returns the first zxid of a run of mismatches that may include a snapshot without being recorded.
+fn unrecorded_at(evidence: &Evidence, snapshot: Zxid) -> Option<Zxid> {
+    if evidence.is_written_by_zookeeper() {
+        return Some(snapshot);
+    }
+    evidence.unrecorded_from().filter(|from| *from <= snapshot)
 }
 
 /// Tries to prove that the suspect snapshot at `zxid` is foreign. The proof is an older snapshot

@@ -12,6 +12,7 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 use oxkeeper_store::Store;
 use oxkeeper_store::recovery::Replay;
+use oxkeeper_store::recovery::verdict::last_zxid;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotFile, SnapshotWriter};
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
 use oxkeeper_zab::Tail;
@@ -89,15 +90,15 @@ pub fn replay_to(
     // Tell the tree in which epoch digests are known to use UTF-8. Otherwise the digest mismatch
     // that a missing log causes could be excused as a different charset. The member would then keep
     // its vote, and as leader overwrite the intact members.
-    tree.set_recorded_utf8_epoch(store.epochs().utf8_epoch(mark_at));
+    tree.set_recorded_utf8_epoch(store.evidence().utf8_epoch());
 
     // If no tail is allowed, the stop is usable only if it is the end of the log.
     let at =
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
     // Check whether the snapshot itself ends at the stop. The first comparison excludes a directory
-    // that may have lost its data: its startup findings have the last zxid -1, and it must not pass
+    // that may have lost its data: its last zxid is -1, and it must not pass
     // for the empty history.
-    let is_at_stop = store.startup_findings().last == last.zxid
+    let is_at_stop = last_zxid(store.evidence(), store.overrides()) == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
     replay_until(tree, log, at, is_at_stop, record, mismatch)
 }

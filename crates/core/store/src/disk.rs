@@ -166,6 +166,11 @@ pub trait Disk: Send + Sync {
         false
     }
 
+    /// Whether this is a view of another disk that discards all changes.
+    fn is_dry_run(&self) -> bool {
+        false
+    }
+
     /// Identifies a file or directory. The default implementation returns the same identity for
     /// every path that exists.
     fn identity(&self, path: &Path) -> io::Result<Identity> {

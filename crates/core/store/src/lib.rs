@@ -11,7 +11,7 @@
 //! 3. [`txn_log`], [`snapshot`], [`session_log`], [`session_key`], [`restore_marker`] and
 //!    [`stamps`]: reading and writing those files.
 //! 4. [`walk`]: the records and gaps of a history, for startup and all tools.
-//! 5. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
+//! 5. [`recovery`]: choosing the valid state at startup, and the verdict on it.
 //! 6. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
 #![forbid(unsafe_code)]
@@ -31,9 +31,7 @@ pub mod walk;
 
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
-pub use recovery::epochs::{EpochError, EpochFiles, Epochs, mark_as_new_member};
-pub use recovery::evidence::Evidence;
-pub use recovery::standing::StartupFindings;
-pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions};
+pub use recovery::epochs::{EpochFiles, mark_as_new_member};
+pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions, Refusal, Role};
 pub use store::{Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};

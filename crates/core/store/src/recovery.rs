@@ -8,6 +8,7 @@
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 
+pub mod diagnosis;
 pub mod epochs;
 pub mod evidence;
 mod handoff;
@@ -21,7 +22,7 @@ mod log_summary;
 pub(crate) mod log_tail;
 mod lost_state_files;
 mod replay;
-pub mod standing;
+pub mod verdict;
 
 pub use crate::format::Corrupt;
 pub use crate::format::log::follows;
@@ -35,6 +36,7 @@ pub use log_replacement::check_log_copies;
 pub use log_summary::LogSummary;
 pub use lost_state_files::{check_state_files, unreadable_error};
 pub use replay::{Records, Replay};
+pub use verdict::Refusal;
 
 use crate::disk::{DiskRef, OpenMode, is_unreachable};
 use crate::format::clean_marker::SyncProof;
@@ -107,27 +109,64 @@ fn corrupt(reason: impl Into<String>, remedy: &str) -> Corrupt {
 pub struct OpenOptions {
     /// `zookeeper.datadir.autocreate`: create missing directories.
     pub autocreate_directories: bool,
-    /// `zookeeper.db.autocreate`: take an empty directory for an empty database, and not for a lost
-    /// one.
-    pub autocreate_database: bool,
+    /// `zookeeper.db.autocreate`, if it is set. With `false`, an empty directory counts as a lost
+    /// database.
+    pub autocreate_database: Option<bool>,
     /// `zookeeper.snapshot.trust.empty`: replay logs without a snapshot on an empty tree.
     pub trust_empty_snapshot: bool,
-    /// Whether the server is an ensemble member. It can then get new data from a leader, so
-    /// [`History::corrupt_snapshot`] does not stop it from starting.
-    pub is_member: bool,
-    /// The id of a voter whose ensemble has other voters, which can decide whether its tree is
-    /// right. See [`standing::StartupFindings::is_written_by_zookeeper`].
-    pub id_among_voters: Option<i64>,
+    /// `forceSync`.
+    pub force_sync: bool,
+    /// As what the server starts.
+    pub role: Role,
+    /// Whether a server is running on these files, as at a reload.
+    pub is_in_use: bool,
 }
 
 impl Default for OpenOptions {
     fn default() -> Self {
         Self {
             autocreate_directories: true,
-            autocreate_database: true,
+            autocreate_database: None,
             trust_empty_snapshot: false,
-            is_member: false,
-            id_among_voters: None,
+            force_sync: true,
+            role: Role::Standalone,
+            is_in_use: false,
+        }
+    }
+}
+
+/// As what a server starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It has no ensemble.
+    Standalone,
+    /// It is an ensemble member. It can get new data from a leader, so neither a loss nor a
+    /// [corrupt snapshot](History::corrupt_snapshot) stops it from starting.
+    Member {
+        /// `myid`; `None` for a tool that has no zoo.cfg.
+        id: Option<i64>,
+        /// Whether it is a voter with other voters, which can decide whether its tree is right.
+        is_among_voters: bool,
+    },
+}
+
+impl Role {
+    /// A voter of an ensemble whose configuration is unknown.
+    pub const VOTER: Self = Self::Member { id: None, is_among_voters: true };
+
+    /// Returns whether the server has an ensemble.
+    pub fn is_member(self) -> bool {
+        self != Self::Standalone
+    }
+
+    fn is_among_voters(self) -> bool {
+        matches!(self, Self::Member { is_among_voters: true, .. })
+    }
+
+    fn id(self) -> Option<i64> {
+        match self {
+            Self::Member { id, .. } => id,
+            Self::Standalone => None,
         }
     }
 }
@@ -319,7 +358,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
                 "Cannot read snapshot {zxid}; recovering the same state from an older snapshot and \
                  the transaction log"
             ));
-        } else if options.is_member
+        } else if options.role.is_member()
             && !foreign.iter().any(|name| names::snapshot_zxid(name) == Some(zxid))
         {
             // A member can start nevertheless, because its next leader will send a snapshot.

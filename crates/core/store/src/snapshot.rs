@@ -15,6 +15,7 @@ pub use writer::SnapshotWriter;
 use crate::disk::{DiskFile, DiskRef, OpenMode};
 use crate::names::Compression;
 use oxkeeper_proto::Zxid;
+use oxkeeper_proto::txn::DIGEST_VERSION;
 use std::io;
 use std::path::Path;
 
@@ -31,6 +32,34 @@ pub struct SnapshotFile {
     pub name: String,
     /// Its length.
     pub size_bytes: u64,
+}
+
+/// The options that decide what a snapshot file contains.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotFormat {
+    /// `snapshot.compression.method`.
+    pub compression: Compression,
+    /// `digest.enabled`.
+    pub has_digest: bool,
+    /// `serializeLastProcessedZxid.enabled`.
+    pub has_last_zxid: bool,
+}
+
+impl Default for SnapshotFormat {
+    fn default() -> Self {
+        Self { compression: Compression::None, has_digest: true, has_last_zxid: true }
+    }
+}
+
+impl SnapshotFormat {
+    /// Returns the trailer that follows the znodes of a snapshot.
+    pub fn end(self, zxid: Zxid, digest: u64) -> SnapshotEnd {
+        let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest };
+        SnapshotEnd {
+            digest: self.has_digest.then_some(digest),
+            last_zxid: self.has_last_zxid.then_some(zxid),
+        }
+    }
 }
 
 fn corrupt(reason: impl Into<String>) -> io::Error {

@@ -12,9 +12,9 @@ mod read_log;
 mod reload;
 pub mod restore;
 mod truncate;
+mod verdict;
 
 pub use locks::check_no_log_writer;
-pub use mixed_logs::MixedLogs;
 pub use open::{INITIALIZE, Opened};
 pub use reload::ReplaySize;
 
@@ -22,7 +22,7 @@ use crate::disk::{DataDirectories, Directories, DiskRef, Entry, FileRef, OpenMod
 use crate::names::{self, Compression};
 use crate::recovery::LogSummary;
 use crate::recovery::epochs::EpochFiles;
-use crate::recovery::standing::StartupFindings;
+use crate::recovery::evidence::{Evidence, Overrides};
 use crate::snapshot::{SnapshotReader, SnapshotWriter};
 use crate::store::integrity::Inventory;
 use crate::store::locks::DirectoryLocks;
@@ -45,10 +45,10 @@ pub struct Store {
     own_snapshots: BTreeSet<(String, u64)>,
     /// The last snapshot that this process has written, or received from a leader.
     written_snapshot: Option<Zxid>,
-    /// What recovery has found in the snapshots and logs at startup.
-    findings: StartupFindings,
-    /// The logs as they were at startup.
-    logged: LogSummary,
+    /// The files as they were at startup.
+    evidence: Evidence,
+    /// The operator's decisions at startup.
+    overrides: Overrides,
     /// The marker that described the whole history at startup.
     restore_marker: Option<RestoreMarker>,
     epochs: EpochFiles,
@@ -100,7 +100,7 @@ impl Store {
         // Refuse while startup has found a corrupt snapshot that the logs cannot replace. The tree
         // may then be wrong. A newer snapshot of it would hide the corrupt one, and the next start
         // would trust the tree.
-        if let Some(corrupt) = self.findings.corrupt_snapshot {
+        if let Some(corrupt) = self.evidence.corrupt_snapshot {
             return Err(io::Error::other(format!(
                 "snapshot {corrupt} is corrupt, and the leader has not replaced the data yet"
             )));
@@ -210,14 +210,9 @@ impl Store {
         self.epochs.clone()
     }
 
-    /// Returns what the start has found, for [`EpochFiles::load`].
-    pub fn startup_findings(&self) -> StartupFindings {
-        self.findings
-    }
-
     /// Returns what the start has found in the logs.
     pub fn log_summary(&self) -> &LogSummary {
-        &self.logged
+        &self.evidence.logs
     }
 
     /// Returns the sizes of the snapshot directory and of the log directory, as the `dirs` command

@@ -302,6 +302,11 @@ impl Election {
         }
     }
 
+    /// Returns the state with which this server stands for election.
+    pub(crate) fn candidate(&self) -> Candidate {
+        self.candidate
+    }
+
     /// Returns whether the connection with a server has ended.
     pub(crate) fn is_disconnected(&self, sid: Sid) -> bool {
         self.disconnected.contains(&sid)

@@ -305,11 +305,8 @@ impl Loader {
 
     /// Applies `db.autocreate`, for which `true` differs from the default.
     fn apply_autocreate(&mut self, config: &mut ServerConfig) {
-        let autocreate = self.get(rows::DB_AUTOCREATE);
-        config.storage.db_autocreate = autocreate != Some(false);
-        config.storage.new_member_votes = autocreate == Some(true);
-
-        if config.storage.new_member_votes {
+        config.storage.db_autocreate = self.get(rows::DB_AUTOCREATE);
+        if config.storage.db_autocreate == Some(true) {
             let origin = self.origin(rows::DB_AUTOCREATE);
             self.warn(format!("{origin}: {AUTOCREATE_WARNING}; {AUTOCREATE_REMEDY}"));
         }

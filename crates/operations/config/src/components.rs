@@ -7,7 +7,6 @@ use oxkeeper_auth::SchemeOptions;
 use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
 use oxkeeper_replica::execution::prepare::PrepareOptions;
 use oxkeeper_replica::front::FrontOptions;
@@ -15,8 +14,8 @@ use oxkeeper_replica::limits::Budget;
 use oxkeeper_replica::limits::{Limits, Throttle, ThrottleOptions, Weights};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_store::names::{self, Compression};
-use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
-use oxkeeper_store::{Directories, LogOptions, OpenOptions};
+use oxkeeper_store::snapshot::SnapshotFormat;
+use oxkeeper_store::{Directories, LogOptions};
 use oxkeeper_tree::TreeOptions;
 use oxkeeper_zab::PeerOptions;
 use std::path::PathBuf;
@@ -40,20 +39,6 @@ impl ServerConfig {
 
     pub fn directories(&self) -> Directories {
         Directories { data: self.data_dir.clone(), log: self.data_log_dir.clone() }
-    }
-
-    pub fn open_options(&self) -> OpenOptions {
-        OpenOptions {
-            autocreate_directories: self.storage.data_dir_autocreate,
-            autocreate_database: self.storage.db_autocreate,
-            trust_empty_snapshot: self.storage.trust_empty_snapshot,
-            is_member: self.ensemble.is_some(),
-            id_among_voters: self
-                .ensemble
-                .as_ref()
-                .filter(|it| it.config.is_voter(it.my_id) && it.config.voters().count() > 1)
-                .map(|it| it.my_id.0),
-        }
     }
 
     pub fn log_options(&self) -> LogOptions {
@@ -301,15 +286,12 @@ impl ServerConfig {
         self.snap_dir().join(names::snapshot_name(zxid, self.compression()))
     }
 
-    /// Returns the trailer that follows the znodes of a snapshot.
-    pub fn snapshot_end(&self, zxid: Zxid, digest: u64) -> SnapshotEnd {
-        SnapshotEnd {
-            digest: self.nodes.digest_enabled.then_some(SnapshotDigest {
-                zxid,
-                version: DIGEST_VERSION,
-                digest,
-            }),
-            last_zxid: self.storage.serialize_last_processed_zxid.then_some(zxid),
+    /// Returns how snapshots are written.
+    pub fn snapshot_format(&self) -> SnapshotFormat {
+        SnapshotFormat {
+            compression: self.compression(),
+            has_digest: self.nodes.digest_enabled,
+            has_last_zxid: self.storage.serialize_last_processed_zxid,
         }
     }
 }

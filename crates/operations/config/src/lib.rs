@@ -296,12 +296,9 @@ pub struct StorageOptions {
     pub serialize_last_processed_zxid: bool,
     /// datadir.autocreate.
     pub data_dir_autocreate: bool,
-    /// Whether db.autocreate is unset or true.
-    pub db_autocreate: bool,
-    /// Whether db.autocreate is set to true explicitly. A member with an empty data directory then
-    /// votes at once, as in ZooKeeper, although it may have lost data that only an absent member
-    /// still has.
-    pub new_member_votes: bool,
+    /// db.autocreate, if it is set. With `true`, a member with an empty data directory votes at
+    /// once, as in ZooKeeper, although it may have lost data that only an absent member still has.
+    pub db_autocreate: Option<bool>,
 }
 
 /// Features of znodes, and how they are logged. Each field is an option of [`table::rows`].

@@ -228,6 +228,19 @@ fn state_directory(from: &Directories) -> PathBuf {
     }
 }
 
+/// Returns the directories above `version-2`, if a source names that. In a backup, it stands for
+/// the newest history, as opposed to the earlier ones.
+fn server_directories(from: &Directories) -> Directories {
+    let parent = |path: &PathBuf| match path.parent() {
+        Some(parent) if path.ends_with(names::VERSION_DIRECTORY) => parent.to_owned(),
+        _ => path.clone(),
+    };
+    match from.snapshots().is_dir() {
+        true => from.clone(),
+        false => Directories { data: parent(&from.data), log: parent(&from.log) },
+    }
+}
+
 /// Restores a state.
 ///
 /// # Errors
@@ -253,15 +266,7 @@ pub fn build_with_progress(
     calendar: &dyn Calendar,
     progress: OnProgress<'_>,
 ) -> Result<Restored, Failure> {
-    // A backup's `version-2` names its newest history, as opposed to the earlier ones.
-    let parent = |path: &PathBuf| match path.parent() {
-        Some(parent) if path.ends_with(names::VERSION_DIRECTORY) => parent.to_owned(),
-        _ => path.clone(),
-    };
-    let from = match from.snapshots().is_dir() {
-        true => from,
-        false => &Directories { data: parent(&from.data), log: parent(&from.log) },
-    };
+    let from = &server_directories(from);
     if !from.snapshots().is_dir() {
         return snapshot_file::build(&from.data, point, ignore_digests);
     }

@@ -32,7 +32,7 @@ pub mod zxid;
 pub use acl::{AclEntry, AclList};
 pub use code::{ErrorCode, EventType, perms};
 pub use jute::{JuteError, Reader, Record, Write};
-pub use lineage::{EpochStarts, Mark, Milestone, Standing};
+pub use lineage::{DataState, EpochStarts, Mark, Milestone, OwnVote, Standing};
 pub use mismatch::{MismatchRange, MismatchRun};
 pub use mutant::Mutant;
 pub use op::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};

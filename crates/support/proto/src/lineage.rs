@@ -80,6 +80,58 @@ pub enum Standing {
     Gap,
 }
 
+/// What a member's data is worth in an election. It refines [`Standing`], and has one value for
+/// each row of the table in `docs/internals/lost-data.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DataState {
+    /// Nothing was lost.
+    Whole,
+    /// The server has not been part of an ensemble with this data.
+    New,
+    /// The same, and the data is only a restored snapshot.
+    Restored,
+    /// Transactions are missing.
+    Gap,
+    /// The tree is not the result of the history.
+    Diverged,
+}
+
+/// A member's vote for itself. An election prefers the higher epoch, and then the higher zxid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OwnVote {
+    /// The epoch of the vote.
+    pub epoch: i64,
+    /// The last zxid, or -1 for a member that has no vote.
+    pub zxid: Zxid,
+}
+
+impl DataState {
+    /// The epoch in the vote of a restored member.
+    pub const RESTORED_EPOCH: i64 = 0;
+
+    /// Returns the vote of a member with this current epoch and last zxid.
+    pub fn vote(self, current: i64, last: Zxid) -> OwnVote {
+        match self {
+            Self::Whole | Self::New => OwnVote { epoch: current, zxid: last },
+            // `restored-votes-lowest`: the epoch of a backup must not outrank the members of the
+            // ensemble.
+            Self::Restored => OwnVote { epoch: Self::RESTORED_EPOCH, zxid: last },
+            // `gap-has-no-vote`: the member may have acknowledged writes that its files no longer
+            // contain. With its vote, a quorum could elect a leader that lacks them.
+            Self::Gap | Self::Diverged => OwnVote { epoch: current, zxid: Zxid(-1) },
+        }
+    }
+
+    /// Returns the standing, which decides whether the member counts for a new epoch.
+    pub fn standing(self) -> Standing {
+        match self {
+            Self::Whole => Standing::Whole,
+            Self::New | Self::Restored => Standing::New,
+            Self::Gap | Self::Diverged => Standing::Gap,
+        }
+    }
+}
+
 /// The first transaction of each epoch from some epoch on, oldest first.
 ///
 /// This list is kept when logs are purged. Two members can therefore compare their histories in an

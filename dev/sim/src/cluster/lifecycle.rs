@@ -112,7 +112,7 @@ impl Cluster {
             let handoff = self.handoff_state(host);
             let Host { disk, has_lost_data, has_replaced_files, .. } = &self.hosts[host];
             // An operator who empties a corrupt directory also turns `db.autocreate` off.
-            let disables_autocreate = *has_lost_data && !*has_replaced_files;
+            let autocreate = (*has_lost_data && !*has_replaced_files).then_some(false);
             let disk = mutants::disk(disk);
 
             let now = self.local_now(host);
@@ -140,7 +140,7 @@ impl Cluster {
                 },
                 now,
                 draw,
-                disables_autocreate,
+                autocreate,
                 handoff.as_ref(),
             );
 
@@ -255,8 +255,7 @@ impl Cluster {
             return;
         }
 
-        let Ok((mut store, mut tree, recovery)) =
-            server_parts::open(&disk, &OpenOptions::default())
+        let Ok((mut store, mut tree, recovery)) = start::read_history(&disk, StartRole::Standalone)
         else {
             return;
         };

@@ -6,6 +6,8 @@
 
 use super::file_faults::{promised_epoch, read_files, remove_files};
 use super::*;
+use crate::start::Recovery;
+use oxkeeper_ledger::Started;
 use oxkeeper_proto::{Bump, RestoreMarker};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::store::adopt::replace_history;
@@ -159,10 +161,8 @@ impl Cluster {
             return None;
         }
         let copy = self.hosts[survivor].disk.fork();
-        let options = OpenOptions { is_member: true, ..OpenOptions::default() };
-        let opened = server_parts::open(&(Arc::new(copy.clone()) as DiskRef), &options);
-        let (mut store, mut tree, recovery) = opened.ok()?;
-        let durable = oxkeeper_ledger::load_durable_state(&store, sid_of(survivor), false, None);
+        let (started, recovery) = start_member(&copy, survivor)?;
+        let Started { mut store, mut tree, member, .. } = started;
 
         let zxid = recovery.last;
         server_parts::write_snapshot(&mut store, &mut tree).expect("no faults");
@@ -173,7 +173,7 @@ impl Cluster {
         history.extend(recovery.records);
         let marker = RestoreMarker {
             zxid,
-            source_starts: durable.ok()?.epoch_starts,
+            source_starts: member?.epoch_starts().clone(),
             time_ms: Some(self.now.wall_ms),
             replaced_epoch: 0,
             bump: Bump::Leader,
@@ -230,8 +230,12 @@ impl Cluster {
 
 /// Returns the standing and the last zxid with which a member would start, if it does.
 fn start_on_copy(disk: &SimDisk, host: usize) -> Option<(Standing, Zxid)> {
-    let options = OpenOptions { is_member: true, ..OpenOptions::default() };
-    let (store, ..) = server_parts::open(&(Arc::new(disk.fork()) as DiskRef), &options).ok()?;
-    let durable = oxkeeper_ledger::load_durable_state(&store, sid_of(host), false, None).ok()?;
-    Some((durable.standing, durable.last_zxid))
+    let verdict = start_member(&disk.fork(), host)?.0.member?;
+    Some((verdict.state().standing(), verdict.last_zxid()))
+}
+
+fn start_member(disk: &SimDisk, host: usize) -> Option<(Started, Recovery)> {
+    let disk: DiskRef = Arc::new(disk.clone());
+    let role = StartRole::Member { id: Some(sid_of(host).0), is_among_voters: true };
+    start::start(&disk, &start::options(&disk, role, 0)).ok()
 }

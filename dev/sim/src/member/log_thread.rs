@@ -6,7 +6,7 @@ use crate::server_parts::{self, ExitReason, MAX_UNRECORDED_BYTES, Work, WriterSt
 use crate::trace::trace;
 use crate::wrong_tree::corrected_digest;
 use oxkeeper_ledger::writer::{DurableBatch, Halt, QueueWriter, SnapshotStatus, Writer};
-use oxkeeper_ledger::{Ledger, LedgerError, Received, write_config_znode};
+use oxkeeper_ledger::{Ledger, LedgerError, Received};
 use oxkeeper_proto::{KeyRecord, Zxid};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::wire::request::Now;
@@ -208,10 +208,7 @@ impl QueueWriter for LogThread<'_> {
         }
 
         member.tree = *tree;
-        if member.reconfig_enabled {
-            let sid = member.peer().me();
-            write_config_znode(sid, &member.members, false, &mut member.tree, self.now.wall_ms);
-        }
+        member.membership.write_config_znode(&member.members, &mut member.tree, self.now.wall_ms);
 
         let zxid = member.tree.last_zxid();
         let digest = corrected_digest(&member.tree);

@@ -178,7 +178,7 @@ pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
     }
 
     let zxid = tree.last_zxid();
-    let end = config.snapshot_end(zxid, tree.digest());
+    let end = config.snapshot_format().end(zxid, tree.digest());
     match store.rescue(zxid, |writer| write_tree_snapshot(&mut tree, writer, end)) {
         Ok(path) => format!(
             "The in-memory data was saved as {}, which is not loaded at startup. Restore it if no \

@@ -31,7 +31,7 @@ impl LockingDisk {
 
     /// Returns a disk that changes and locks nothing.
     pub fn dry_run() -> Arc<Self> {
-        Arc::new(Self { disk: Arc::new(DryRunDisk::default()), locks: Mutex::default() })
+        Arc::new(Self { disk: DryRunDisk::with_permissions(), locks: Mutex::default() })
     }
 
     /// Returns the files whose locks are held.
@@ -77,6 +77,10 @@ impl Disk for LockingDisk {
 
     fn is_real(&self) -> bool {
         self.disk.is_real()
+    }
+
+    fn is_dry_run(&self) -> bool {
+        self.disk.is_dry_run()
     }
 
     fn identity(&self, path: &Path) -> io::Result<Identity> {

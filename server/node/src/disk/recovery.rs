@@ -1,30 +1,20 @@
-//! Rebuilds the data tree at startup: loads the newest valid snapshot and replays the transaction
-//! log. After a reload, replay stops at the last transaction that the previous binary applied, so
-//! that later ones still trigger the clients' watches.
+//! Runs [`oxkeeper_ledger::start`] with the server's configuration and disk, and times it.
 //!
 //! A *reload* replaces the server binary while the clients stay connected. A *restore* installs an
 //! uploaded snapshot, and then starts a new server instance in the same process.
 
 use crate::disk::locks::LockingDisk;
-use crate::dispatch::dispatcher::prepare_tree;
 use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
-use oxkeeper_ledger::writer::{ReplayStats, estimate_snapshot_bytes};
-use oxkeeper_ledger::{
-    MismatchLog, ReplayOutcome, ReplayTarget, ReplayedDigests, StandaloneMismatch,
-    accept_known_mismatch,
-};
-use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
-use oxkeeper_proto::{Bump, Milestone, ZooKeeperVersion, Zxid};
+use oxkeeper_ledger::{Membership, Progress, StartError, StartOptions, Started};
+use oxkeeper_monitor::metrics::{Metrics, Summary};
+use oxkeeper_proto::{Milestone, ZooKeeperVersion};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_runtime::system::clock::BusyInstant;
-use oxkeeper_store::disk::is_no_space;
 use oxkeeper_store::store::check_no_log_writer;
-use oxkeeper_store::{Corrupt, Disk, DiskRef, LogHandoff, Opened, Store};
-use oxkeeper_tree::{NoopSink, Tree};
-use oxkeeper_zab::{Tail, bumped_epoch};
+use oxkeeper_store::{DiskRef, LogHandoff, OpenOptions, Role};
+use oxkeeper_tree::Tree;
 use std::fs::File;
-use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -43,24 +33,13 @@ pub struct LoadedSnapshot {
     pub at: BusyInstant,
 }
 
-/// The state that recovery has rebuilt from the data files.
+/// The result of a start, with what a later reload needs.
 pub struct Recovered {
-    pub store: Store,
-    pub tree: Tree,
-    /// The zxid of the newest snapshot.
-    pub snapshot_zxid: Option<Zxid>,
+    pub started: Started,
     pub loaded: LoadedSnapshot,
-    /// The transactions that were replayed on top of that snapshot.
-    pub replayed: ReplayStats,
-    /// What their digests have shown.
-    pub digests: ReplayedDigests,
-    /// The digest mismatch that a standalone server has to report.
-    pub mismatch: Option<StandaloneMismatch>,
-    /// After a reload, the transactions that the previous binary had logged but not yet applied.
-    /// `None` after a normal start, and if the recovered tree differs from that of the previous
-    /// binary.
-    pub tail: Option<Tail>,
-    /// The disk that `store` uses. It remembers the lock files of the data directories, which the
+    /// When the log had been replayed.
+    pub replayed_at: BusyInstant,
+    /// The disk of the store. It remembers the lock files of the data directories, which the
     /// next reload passes on.
     pub disk: Arc<LockingDisk>,
 }
@@ -99,7 +78,7 @@ pub fn recover_after_restore(
 /// standalone, and its data is incomplete.
 pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
     check_no_log_writer(&config.directories())?;
-    recover_after_reload(config, metrics, now, &[], None, &LogHandoff::default())
+    recover_after_reload(config, metrics, now, &[], None, LogHandoff::default())
 }
 
 /// Recovers the tree with the state that the previous binary has passed on. [`recover`] calls this
@@ -117,7 +96,7 @@ pub fn recover_after_reload(
     now: Now,
     locks: &[Arc<File>],
     applied: Option<Milestone>,
-    logs: &LogHandoff,
+    logs: LogHandoff,
 ) -> Result<Recovered, Failure> {
     recover_on(LockingDisk::new(locks), config, metrics, now, applied, logs)
 }
@@ -132,44 +111,94 @@ pub fn recover_on(
     metrics: &Metrics,
     now: Now,
     applied: Option<Milestone>,
-    logs: &LogHandoff,
+    logs: LogHandoff,
 ) -> Result<Recovered, Failure> {
-    let started = Instant::now();
-    let opened = oxkeeper_ledger::open_after_reload(
-        &(disk.clone() as DiskRef),
-        &config.directories(),
-        &config.open_options(),
-        config.tree_options(),
-        logs,
-    )?;
-    for note in &opened.notes {
-        warn!("{note}");
-    }
     let recorder = metrics.recorder();
-    recorder.observe(Summary::StartupSnapLoadTime, started.elapsed().as_millis() as i64);
+    let began = Instant::now();
+    let mut step_began = began;
+    let mut loaded = LoadedSnapshot { nodes: 0, data_bytes: 0, at: BusyInstant::now() };
+    let mut replayed_at = loaded.at;
 
-    let last_zxid_on_disk = opened.last_zxid;
-    let needs_first_snapshot = opened.needs_snapshot;
-    let mut recovered = load(config, opened, disk, applied, &recorder)?;
-    let tree = &mut recovered.tree;
-    // With a tail, replay may have stopped before the end of the log, so the tree keeps the zxid
-    // that it has reached.
-    let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid_on_disk };
-    tree.set_last_zxid(last_zxid);
-    if let Some(ensemble) = &config.ensemble {
-        prepare_tree(config, &ensemble.config, tree, now);
+    let mut observe = |progress: Progress<'_>| match progress {
+        Progress::Transaction(..) => {}
+        Progress::Loaded(tree) => {
+            recorder.observe(Summary::StartupSnapLoadTime, elapsed_ms(began));
+            loaded = LoadedSnapshot {
+                nodes: tree.node_count() as u64,
+                data_bytes: tree.approximate_data_size().unsigned_abs(),
+                at: BusyInstant::now(),
+            };
+            step_began = Instant::now();
+        }
+        Progress::Replayed { tree, snapshot_zxid, txns, .. } => {
+            // As in ZooKeeper, an empty database does not record these metrics.
+            if snapshot_zxid.is_some() {
+                recorder.observe(Summary::StartupTxnsLoadTime, elapsed_ms(step_began));
+                recorder.observe(Summary::StartupTxnsLoaded, txns as i64);
+            }
+            recorder.observe(Summary::DbInitTime, elapsed_ms(began));
+            replayed_at = BusyInstant::now();
+            log_tree(config, tree, began);
+        }
+        Progress::SnapshotBegun => step_began = Instant::now(),
+        Progress::SnapshotWritten => {
+            recorder.observe(Summary::SnapshotTime, elapsed_ms(step_began))
+        }
+    };
+
+    let options = StartOptions { applied, logs, ..start_options(config, now) };
+    let started = oxkeeper_ledger::start(&(disk.clone() as DiskRef), &options, &mut observe);
+    Ok(Recovered { started: started.map_err(to_failure)?, loaded, replayed_at, disk })
+}
+
+/// Checks the files of a running server, without their digests.
+///
+/// # Errors
+/// As [`recover`].
+pub fn check_without_tree(config: &ServerConfig, now: Now) -> Result<(), Failure> {
+    let disk: DiskRef = LockingDisk::dry_run();
+    oxkeeper_ledger::start_without_tree(&disk, &start_options(config, now)).map_err(to_failure)
+}
+
+/// Returns the options of a start that is no reload.
+pub fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
+    let membership = membership(config);
+    let open = OpenOptions {
+        autocreate_directories: config.storage.data_dir_autocreate,
+        autocreate_database: config.storage.db_autocreate,
+        trust_empty_snapshot: config.storage.trust_empty_snapshot,
+        force_sync: config.storage.force_sync,
+        role: membership.as_ref().map_or(Role::Standalone, Membership::role),
+        is_in_use: false,
+    };
+    StartOptions {
+        open,
+        tree: config.tree_options(),
+        membership,
+        snapshots: config.snapshot_format(),
+        ..StartOptions::new(config.directories(), now.wall_ms)
     }
+}
 
-    // In an ensemble, the leader deletes them with a transaction (`orphans-are-logged`).
-    let orphaned = if config.ensemble.is_none() { tree.orphaned_owners() } else { Vec::new() };
-    for owner in &orphaned {
-        info!("Deleting orphaned ephemeral znodes: session {owner} no longer exists");
-        tree.kill_session(*owner, last_zxid, &mut NoopSink);
+/// Returns the server lists with which a member starts.
+pub(crate) fn membership(config: &ServerConfig) -> Option<Membership> {
+    let ensemble = config.ensemble.as_ref()?;
+    let known = ensemble.known_configs();
+    Some(Membership { me: ensemble.my_id, known, reconfig_enabled: config.reconfig_enabled })
+}
+
+fn to_failure(error: StartError) -> Failure {
+    match error {
+        StartError::Open(error) => error.into(),
+        other => Failure::unexpected(other.to_string()),
     }
+}
 
+fn log_tree(config: &ServerConfig, tree: &Tree, began: Instant) {
     info!(
-        "Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}",
-        started.elapsed().as_millis(),
+        "Snapshot loaded in {} ms, highest zxid is {}, digest is {}",
+        elapsed_ms(began),
+        tree.last_zxid(),
         tree.digest() as i64
     );
     if config.compatible_with == Some(ZooKeeperVersion::V3_4)
@@ -180,166 +209,8 @@ pub fn recover_on(
              support"
         );
     }
-    recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
-
-    // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so a database that has
-    // none gets one before its next transaction (`snapshot-before-log`). No transaction records the
-    // deletion of the orphans, so only a snapshot makes it durable
-    // (`snapshot-after-unlogged-delete`). A dry run would hold that snapshot in memory.
-    let to_failure = || Failure::with_context("cannot write the initial snapshot");
-    if needs_first_snapshot || (!orphaned.is_empty() && recovered.disk.is_real()) {
-        write_startup_snapshot(config, &mut recovered, &recorder).map_err(to_failure())?;
-    }
-    if config.ensemble.is_none() && applied.is_none() && recovered.disk.is_real() {
-        bump_epoch(config, &mut recovered, &recorder, now).map_err(to_failure())?;
-    }
-    Ok(recovered)
 }
 
-/// Moves a restored standalone server to a later epoch, so that clients that saw later zxids can
-/// connect. The server has no epoch files, so a snapshot makes that epoch durable.
-fn bump_epoch(
-    config: &ServerConfig,
-    recovered: &mut Recovered,
-    recorder: &Recorder,
-    now: Now,
-) -> io::Result<()> {
-    let marker = recovered.store.restore_marker().filter(|marker| marker.bump == Bump::Always);
-    let restored = recovered.tree.last_zxid();
-    let bumped = marker.map(|marker| Zxid::new(bumped_epoch(marker, now.wall_ms), 0));
-    let Some(zxid) = bumped.filter(|zxid| *zxid > restored) else { return Ok(()) };
-
-    info!("Restored to zxid {restored}; continuing after zxid {zxid}");
-    recovered.tree.set_last_zxid(zxid);
-    match write_startup_snapshot(config, recovered, recorder) {
-        // A server must start on a full disk, to serve reads.
-        Err(error) if is_no_space(&error) => {
-            warn!(
-                "Cannot raise the epoch after the restore: {error}. Restart the clients that are \
-                 refused because they have seen a later zxid than {restored}"
-            );
-            recovered.tree.set_last_zxid(restored);
-            Ok(())
-        }
-        written => written,
-    }
-}
-
-/// Builds the tree from a snapshot and the later transactions.
-fn load(
-    config: &ServerConfig,
-    opened: Opened<Tree>,
-    disk: Arc<LockingDisk>,
-    applied: Option<Milestone>,
-    recorder: &Recorder,
-) -> Result<Recovered, Failure> {
-    let started = Instant::now();
-    let mut snapshot_zxid = None;
-    let snapshot_digest = opened.snapshot.as_ref().and_then(|snapshot| snapshot.digest);
-    let mut tree = match opened.snapshot {
-        Some(snapshot) => {
-            info!(
-                "Reading snapshot {}",
-                config.directories().snapshots().join(&snapshot.name).display()
-            );
-            snapshot_zxid = Some(snapshot.zxid);
-            let mut tree: Tree = snapshot.state;
-            oxkeeper_ledger::set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
-            tree
-        }
-        None => Tree::new(config.tree_options()),
-    };
-
-    let loaded = LoadedSnapshot {
-        nodes: tree.node_count() as u64,
-        data_bytes: tree.approximate_data_size().unsigned_abs(),
-        at: BusyInstant::now(),
-    };
-
-    let mut replayed = ReplayStats {
-        logs: opened.log.log_count(),
-        snapshot_bytes: Some(estimate_snapshot_bytes(&tree)),
-        ..ReplayStats::default()
-    };
-    let mut mismatches = MismatchLog::default();
-    let report = |mismatch| mismatches.report_replayed(mismatch);
-    let count = |_, payload: &[u8]| {
-        replayed.txns += 1;
-        replayed.bytes += payload.len() as u64;
-    };
-    let target = applied.map(|at| ReplayTarget { at, may_have_tail: config.ensemble.is_some() });
-    let ReplayOutcome { digests_match, tail, mut digests } =
-        oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, target, count, report)
-            .map_err(|failure| Failure::unexpected(failure.reason))?;
-    let is_accepted = config.ensemble.is_some()
-        && accept_known_mismatch(&mut tree, &opened.store, config.storage.force_sync);
-    if is_accepted {
-        warn!(
-            "Digest mismatch after recovery, as before the restart: this server keeps its vote and \
-             its data until a quorum has decided which tree is right"
-        );
-    }
-    replayed.has_diverged = !digests_match && !is_accepted;
-
-    // This precedes the startup snapshot, which would hide a loss from the next start. A reload is
-    // not refused, because it continues with the tree that the clients already use.
-    let refusal = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
-    if config.ensemble.is_none() && applied.is_none() {
-        let losses =
-            oxkeeper_ledger::check_standalone(&opened.store, &tree, snapshot_digest, &digests);
-        for loss in losses.map_err(refusal)? {
-            loss.accept(&opened.store).map_err(refusal)?;
-        }
-    }
-    let mismatch = match config.ensemble {
-        Some(_) => None,
-        None => {
-            oxkeeper_ledger::remember_mismatch(&opened.store, &tree, &digests).map_err(refusal)?
-        }
-    };
-
-    // The digests within a fuzzy snapshot were not compared.
-    digests.last_match.take_if(|zxid| Some(*zxid) < snapshot_digest.map(|digest| digest.zxid));
-
-    // As in ZooKeeper, a server that starts with an empty database does not record these metrics.
-    if snapshot_zxid.is_some() {
-        recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
-        recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
-    }
-    Ok(Recovered {
-        store: opened.store,
-        tree,
-        snapshot_zxid,
-        loaded,
-        replayed,
-        digests,
-        mismatch,
-        tail,
-        disk,
-    })
-}
-
-/// Writes a snapshot of the recovered tree on this thread. The replayed transactions then no longer
-/// count towards the next snapshot.
-fn write_startup_snapshot(
-    config: &ServerConfig,
-    recovered: &mut Recovered,
-    recorder: &Recorder,
-) -> io::Result<()> {
-    let started = Instant::now();
-    let Recovered { store, tree, .. } = recovered;
-    let zxid = tree.last_zxid();
-    let digest = tree.digest();
-
-    info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
-    let writer = store.snapshot_writer(zxid, config.compression())?;
-    let file =
-        oxkeeper_ledger::write_tree_snapshot(tree, writer, config.snapshot_end(zxid, digest))?;
-    store.mark_verified(&file);
-    recorder.observe(Summary::SnapshotTime, started.elapsed().as_millis() as i64);
-
-    recovered.snapshot_zxid = Some(zxid);
-    recovered.replayed =
-        ReplayStats { has_diverged: recovered.replayed.has_diverged, ..ReplayStats::default() };
-    Ok(())
+fn elapsed_ms(since: Instant) -> i64 {
+    since.elapsed().as_millis() as i64
 }

@@ -392,7 +392,8 @@ impl SnapshotThread {
         }
 
         let mut pause = || pause(READ_THROTTLE_PERCENT).map(drop);
-        let file = writer.finish_throttled(config.snapshot_end(zxid, digest), &mut pause)?;
+        let file =
+            writer.finish_throttled(config.snapshot_format().end(zxid, digest), &mut pause)?;
         unpoisoned(store.lock()).mark_verified(&file);
         Ok(file)
     }

@@ -15,6 +15,7 @@ mod digests;
 mod effects;
 mod txn_clock;
 
+use crate::disk::recovery;
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
@@ -24,7 +25,6 @@ use crate::observation::apply_metrics::ApplyRecorder;
 use crate::observation::ensemble_metrics::AckLatencyTracker;
 use crate::observation::prepare_metrics::{BatchTimes, MIN_TIMED_INPUTS, PreparationRecorder};
 use effects::{AfterUnlock, CoreEffects};
-use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::metrics::{Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
@@ -42,7 +42,7 @@ use oxkeeper_server_runtime::system::locks::{
     TreeGuard, Waiters, assert_tree_not_locked, unpoisoned,
 };
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Config, PacketKind, Role};
+use oxkeeper_zab::{PacketKind, Role};
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{
@@ -546,7 +546,9 @@ impl Dispatcher {
     /// Fills in `/zookeeper/config` in a freshly loaded tree.
     pub(crate) fn prepare_tree(&self, tree: &mut Tree) {
         let active = self.core().peer().config().clone();
-        prepare_tree(&self.services.config, &active, tree, self.services.now());
+        if let Some(membership) = recovery::membership(&self.services.config) {
+            membership.write_config_znode(&active, tree, self.services.now().wall_ms);
+        }
         self.count_config_node();
     }
 
@@ -610,18 +612,6 @@ impl Host for Dispatcher {
     }
 }
 
-/// Fills in `/zookeeper/config` in a freshly loaded tree. Without `reconfigEnabled`, it shows this
-/// server's own configuration file.
-pub(crate) fn prepare_tree(config: &ServerConfig, active: &Config, tree: &mut Tree, now: Now) {
-    let Some(ensemble) = &config.ensemble else { return };
-    if config.reconfig_enabled {
-        let is_edited = ensemble.is_edited && active.version == ensemble.config.version;
-        oxkeeper_ledger::write_config_znode(ensemble.my_id, active, is_edited, tree, now.wall_ms);
-    } else {
-        tree.set_config_node(&active.to_text(), Zxid(active.version.cast_signed()), now.wall_ms);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -629,6 +619,7 @@ mod tests {
     use crate::dispatch::services::StartupState;
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_ledger::Started;
     use oxkeeper_monitor::metrics::{Counter, Metrics};
     use oxkeeper_net::Wakeup;
     use oxkeeper_net::mio::Poll;
@@ -643,7 +634,9 @@ mod tests {
         };
         let config = oxkeeper_config::load(&request).expect("valid").config;
         let (metrics, now) = (Metrics::new(), clock::now());
-        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else {
+        let Ok(Recovered { started: Started { store, tree, .. }, .. }) =
+            recover(&config, &metrics, now)
+        else {
             panic!("an empty directory opens")
         };
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the usual ones"));

@@ -175,7 +175,7 @@ impl Producer {
             encoder.write_all(&chunk?)?;
             self.send(Some(std::mem::take(encoder.get_mut())))?;
         }
-        self.send(Some(encoder.finish(config.snapshot_end(stream.zxid, stream.digest))?))?;
+        self.send(Some(encoder.finish(config.snapshot_format().end(stream.zxid, stream.digest))?))?;
         self.send(None)
     }
 

@@ -99,7 +99,7 @@ impl Server {
         let opened = oxkeeper_ledger::open(
             &RealDisk::shared(),
             &config.directories(),
-            &config.open_options(),
+            &oxkeeper_store::OpenOptions::default(),
             config.tree_options(),
         );
         let store = Arc::new(Mutex::new(opened.unwrap().store));

@@ -448,8 +448,8 @@ impl PendingReload {
         }
 
         // The file `initialize` accepts a mismatch at a reload too.
-        let findings = unpoisoned(server.dispatcher.services.store.lock()).startup_findings();
-        if let Some(zxid) = handoff_state.digest_mismatch.filter(|_| !findings.is_initialized) {
+        let overrides = unpoisoned(server.dispatcher.services.store.lock()).overrides();
+        if let Some(zxid) = handoff_state.digest_mismatch.filter(|_| !overrides.initialize) {
             let mismatch =
                 oxkeeper_ledger::StandaloneMismatch { zxid: Zxid(zxid), is_recorded: false };
             health.replacements.record_mismatch(mismatch);

@@ -131,8 +131,8 @@ impl RecoverySpeed {
     ) -> Result<(Recovered, Self), E> {
         let started = BusyInstant::now();
         let recovered = recover()?;
-        let took = BusyInstant::now().busy_since(started);
-        let size = StateSize::from_tree(&recovered.tree, recovered.replayed.into());
+        let took = recovered.replayed_at.busy_since(started);
+        let size = StateSize::from_tree(&recovered.started.tree, recovered.started.replayed.into());
 
         let loaded = recovered.loaded;
         let snapshot = StateSize {

@@ -1,16 +1,17 @@
-//! Predicts for `preflight` whether a server would accept its data. It calls the functions of a
-//! start on a disk that tests permissions and discards all changes.
+//! Predicts for `preflight` whether a server would accept its data. It runs the start
+//! on a disk that tests permissions and discards all changes.
 
-use super::open::{load_epochs, open_peer};
 use crate::preflight::Finding;
 use oxkeeper_config::{Failure, ServerConfig};
+use oxkeeper_ledger::Started;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_proto::Standing;
 use oxkeeper_server_node::disk::locks::LockingDisk;
-use oxkeeper_server_node::disk::recovery::{Recovered, recover_on};
+use oxkeeper_server_node::disk::recovery::{check_without_tree, recover_on};
 use oxkeeper_server_runtime::system::clock;
 use oxkeeper_store::recovery::check_log_copies;
-use oxkeeper_store::{DiskRef, LogHandoff, Store, names};
+use oxkeeper_store::recovery::verdict::{MemberVerdict, TreeCheck};
+use oxkeeper_store::{DiskRef, LogHandoff, names};
 
 /// How often a check is repeated whose files a running server has changed.
 const MAX_ATTEMPTS: usize = 3;
@@ -21,7 +22,7 @@ const RUNBOOK: &str = "docs/runbooks/corrupt-data.md";
 #[must_use]
 pub fn check_data(config: &ServerConfig) -> Option<Finding> {
     unfinished_replacement(config)
-        .or_else(|| start(config.clone()).unwrap_or_else(|failure| Some(Finding::Failed(failure))))
+        .or_else(|| start(config).unwrap_or_else(|failure| Some(Finding::Failed(failure))))
 }
 
 /// Checks the files of a running server without loading a tree, and so without their digests.
@@ -33,7 +34,7 @@ pub fn check_data_in_use(config: &ServerConfig) -> Option<Finding> {
         if let Some(finding) = unfinished_replacement(config) {
             return Some(finding);
         }
-        let failure = open_without_tree(config).err()?;
+        let failure = check_without_tree(config, clock::now()).err()?;
         if previous.as_ref() == Some(&failure.message) {
             return Some(Finding::Failed(failure));
         }
@@ -54,28 +55,18 @@ fn unfinished_replacement(config: &ServerConfig) -> Option<Finding> {
     is_unfinished.then(|| Finding::Warning(text.to_owned()))
 }
 
-fn open_without_tree(config: &ServerConfig) -> Result<(), Failure> {
-    let disk: DiskRef = LockingDisk::dry_run();
-    let options = config.open_options();
-    let opened = Store::open_with_reader(&disk, &config.directories(), &options, |reader| {
-        reader.verify(&|| {}).map(|end| ((), end))
-    })?;
-    load_epochs(config, &opened.store, None).map(drop)
-}
-
 /// Returns the verdict on the digests of a start that succeeds.
-fn start(mut config: ServerConfig) -> Result<Option<Finding>, Failure> {
-    let now = clock::now();
+fn start(config: &ServerConfig) -> Result<Option<Finding>, Failure> {
     let disk = LockingDisk::dry_run();
-    let recovered = recover_on(disk, &config, &Metrics::new(), now, None, &LogHandoff::default())?;
-    let peer = open_peer(&mut config, &recovered.store, &recovered.tree, recovered.replayed, now)?;
+    let logs = LogHandoff::default();
+    let started = recover_on(disk, config, &Metrics::new(), clock::now(), None, logs)?.started;
     if !config.nodes.digest_enabled {
         return Ok(None);
     }
 
-    let mismatch = match peer {
-        Some(peer) => member_mismatch(&recovered, peer.standing()),
-        None => recovered.mismatch.map(|mismatch| {
+    let mismatch = match &started.member {
+        Some(verdict) => member_mismatch(&started, verdict),
+        None => started.mismatch.map(|mismatch| {
             Finding::Warning(format!(
                 "digest mismatch at zxid {}: the server will start, but a transaction log may be \
                  missing. Copy the files before a start, and see {RUNBOOK}",
@@ -83,7 +74,7 @@ fn start(mut config: ServerConfig) -> Result<Option<Finding>, Failure> {
             ))
         }),
     };
-    let digests = recovered.digests;
+    let digests = started.digests;
     Ok(mismatch.or_else(|| {
         if digests.is_unverified {
             let text = "digests could not be verified, because a path is not ASCII";
@@ -96,15 +87,15 @@ fn start(mut config: ServerConfig) -> Result<Option<Finding>, Failure> {
 
 /// A member starts despite a mismatch. That is still a problem, unless it had the mismatch while it
 /// was running, or the operator has accepted it.
-fn member_mismatch(recovered: &Recovered, standing: Standing) -> Option<Finding> {
-    let open = recovered.tree.open_mismatch().filter(|run| !run.is_excusable);
-    let replayed = recovered.digests.mismatches.map(|(first, _)| first.zxid);
+fn member_mismatch(started: &Started, verdict: &MemberVerdict) -> Option<Finding> {
+    let open = started.tree.open_mismatch().filter(|run| !run.is_excusable);
+    let replayed = started.digests.mismatches.map(|(first, _)| first.zxid);
     let zxid = replayed.or(open.map(|run| run.range.first))?;
 
-    let findings = recovered.store.startup_findings();
-    let keeps_vote = !recovered.replayed.has_diverged && standing != Standing::Gap;
+    let keeps_vote =
+        verdict.tree() != TreeCheck::Diverged && verdict.state().standing() != Standing::Gap;
     let cause = "a transaction log may be missing, or the leader had other data";
-    let text = match (keeps_vote, findings.is_written_by_zookeeper) {
+    let text = match (keeps_vote, verdict.tree() == TreeCheck::DisputedUnderZooKeeper) {
         (true, false) => {
             return Some(Finding::Warning(format!(
                 "digest mismatch at zxid {zxid}, which this server had while it was running: it \
@@ -120,7 +111,7 @@ fn member_mismatch(recovered: &Recovered, standing: Standing) -> Option<Finding>
              the leader's: copy the files first, and see {RUNBOOK}"
         ),
     };
-    Some(match findings.is_initialized {
+    Some(match started.store.overrides().initialize {
         true => Finding::Warning(text),
         false => Finding::Failed(Failure::unexpected(text)),
     })

@@ -6,11 +6,9 @@ use crate::lifecycle::reload::{InheritedState, RecoverySpeed, SignalRequests};
 use log::{info, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::{Failure, MetricsProvider, ServerConfig};
-use oxkeeper_ledger::writer::ReplayStats;
-use oxkeeper_ledger::{Ledger, LedgerOptions};
+use oxkeeper_ledger::{Ledger, LedgerOptions, Started};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
-use oxkeeper_proto::MismatchRun;
 use oxkeeper_replica::core::{Core, CoreOptions};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_node::disk::recovery::{self, Recovered};
@@ -22,7 +20,7 @@ use oxkeeper_server_runtime::system::clock;
 use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_store::Store;
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{DurableState, Peer};
+use oxkeeper_zab::Peer;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -61,12 +59,12 @@ impl Opened {
             .flatten();
         let (recovered, speed) =
             recover(&config, &metrics, now, inherited_state.as_ref(), is_restored)?;
-        let Recovered { store, tree, snapshot_zxid, replayed, mismatch, tail, disk: locks, .. } =
-            recovered;
+        let Recovered { started: mut data, disk: locks, .. } = recovered;
 
         // Timers count from here: loading may have taken longer than any of them.
         let now = clock::now();
-        let peer = open_peer(&mut config, &store, &tree, replayed, now)?;
+        let peer = open_peer(&mut config, &mut data, now);
+        let Started { store, tree, snapshot_zxid, replayed, mismatch, tail, .. } = data;
         let store = Arc::new(Mutex::new(store));
         let ledger = open_ledger(&config, &store)?;
         let core_options = config.core_options();
@@ -143,7 +141,7 @@ fn recover(
             now,
             inherited.locks(),
             inherited.applied(),
-            &inherited.logs(),
+            inherited.logs(),
         ),
         None if is_restored => recovery::recover_after_restore(config, metrics, now),
         None => recovery::recover(config, metrics, now),
@@ -174,83 +172,18 @@ fn new_core(
     core
 }
 
-/// Reads the epoch files and checks them against the logs. Returns `None` when standalone.
-pub(super) fn load_epochs(
-    config: &ServerConfig,
-    store: &Store,
-    last_mismatch: Option<MismatchRun>,
-) -> Result<Option<DurableState>, Failure> {
-    let Some(ensemble) = &config.ensemble else {
-        store
-            .epochs()
-            .load_standalone(store.startup_findings(), store.log_summary())
-            .map_err(|corrupt| Failure::unexpected(corrupt.to_string()))?;
-        return Ok(None);
-    };
-
-    let votes = config.storage.new_member_votes;
-    oxkeeper_ledger::load_durable_state(store, ensemble.my_id, votes, last_mismatch)
-        .map(Some)
-        .map_err(|error| Failure::unexpected(error.to_string()))
-}
-
 /// Creates the Zab peer from the recovered state; `None` when standalone. Also updates `config`
 /// with a proposed reconfiguration found in the tree.
-pub(super) fn open_peer(
-    config: &mut ServerConfig,
-    store: &Store,
-    tree: &Tree,
-    replayed: ReplayStats,
-    now: Now,
-) -> Result<Option<Peer>, Failure> {
-    let durable = load_epochs(config, store, tree.last_mismatch())?;
-    let (Some(mut durable), Some(ensemble)) = (durable, &mut config.ensemble) else {
-        return Ok(None);
-    };
+fn open_peer(config: &mut ServerConfig, started: &mut Started, now: Now) -> Option<Peer> {
+    let durable = started.durable_state(now.wall_ms - now.mono_ms.cast_signed())?;
+    let ensemble = config.ensemble.as_mut()?;
+    ensemble.last_seen = started.last_seen.take();
 
-    durable.wall_offset_ms = now.wall_ms - now.mono_ms.cast_signed();
-    if !config.storage.force_sync {
-        let marked = store.epochs().mark_last_committed_stale();
-        marked.map_err(|error| {
-            Failure::unexpected(format!("Cannot write oxkeeper.epochs: {error}"))
-        })?;
-    }
-    if replayed.has_diverged && store.startup_findings().is_initialized {
-        warn!(
-            "Digest mismatch after recovery: voting with the data as it is, because the file \
-             `initialize` exists"
-        );
-        // If another server wins the election, its tree still replaces this one.
-        durable.has_diverged = true;
-    } else if replayed.has_diverged {
-        warn!(
-            "Digest mismatch after recovery: this server will not vote until it has received a \
-             snapshot from the leader. Only if the other servers can never form a quorum: create \
-             the file `initialize` in dataLogDir (or dataDir, if that is not set) and restart"
-        );
-        durable.mark_diverged();
-    }
-
-    if config.reconfig_enabled {
-        let mut known = ensemble.known_configs();
-        oxkeeper_ledger::restore_proposed_config(ensemble.my_id, &mut known, tree, durable.current);
-        ensemble.last_seen = known.last_seen;
-    }
-
-    info!(
-        "Last zxid {}, accepted epoch {:x}, current epoch {:x}",
-        durable.last_zxid, durable.accepted, durable.current
-    );
     let ensemble = ensemble.clone();
     // Mix the server id into the high bits, so that servers which start in the same millisecond get
     // different random seeds.
     let seed = now.wall_ms as u64 ^ ((ensemble.my_id.0 as u64) << 48);
-    Ok(Some(Peer::member(
-        config.peer_options(&ensemble, seed),
-        ensemble.config,
-        durable,
-        now.mono_ms,
-    )))
+    Some(Peer::member(config.peer_options(&ensemble, seed), ensemble.config, durable, now.mono_ms))
 }
 
 /// Logs the same startup lines as ZooKeeper.

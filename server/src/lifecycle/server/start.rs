@@ -139,9 +139,8 @@ impl Opened {
     /// `initialize` counts only once.
     fn snapshot_need(&self) -> Need {
         let store = unpoisoned(self.services.store.lock());
-        let findings = store.startup_findings();
-        let has_fault = self.replayed.has_diverged || findings.corrupt_snapshot.is_some();
-        if has_fault || findings.is_initialized { Need::Essential } else { Need::Optional }
+        let has_fault = self.replayed.has_diverged || store.evidence().corrupt_snapshot.is_some();
+        if has_fault || store.overrides().initialize { Need::Essential } else { Need::Optional }
     }
 
     /// Returns whether startup ends with a snapshot, as it does in ZooKeeper.

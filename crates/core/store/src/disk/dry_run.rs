@@ -1,74 +1,147 @@
-//! A view of the machine's disk that ignores every change. `preflight` opens the data directories
-//! through it, and so predicts a start with the code of that start.
+//! A view of a disk that keeps every change in memory. The tools run the code of a start on it, and
+//! so see what that start would see, without changing a file.
 
-use super::{Disk, DiskFile, Entry, FileRef, Identity, Lock, OpenMode, RealDisk};
+use super::{Disk, DiskFile, DiskRef, Entry, FileRef, Identity, Lock, OpenMode, RealDisk};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_kernel::files::directory_of;
 use rustix::fs::{Access, access};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Reads the real files, and holds no lock. A change fails if its permission is missing, and never
-/// reaches the disk.
-#[derive(Default)]
+/// Reads the files of another disk, and holds no lock. Names that are created, renamed or removed
+/// change only in this view. Writes to an existing file are discarded.
 pub struct DryRunDisk {
-    /// New files stay in memory, because a start reads back what it has written.
-    created: Mutex<HashMap<PathBuf, FileRef>>,
+    base: DiskRef,
+    /// Whether a change fails if this user may not make it.
+    tests_permissions: bool,
+    changes: Mutex<BTreeMap<PathBuf, Content>>,
 }
 
-/// Tests the permission to create or remove a name. A missing directory would be created in the
-/// nearest one that exists.
-fn check_may_change(path: &Path) -> io::Result<()> {
-    let directory = directory_of(path).ancestors().find(|directory| directory.exists());
-    Ok(access(directory.unwrap_or(Path::new(".")), Access::WRITE_OK | Access::EXEC_OK)?)
+/// What a name stands for in the view.
+#[derive(Clone)]
+enum Content {
+    /// The file that has this path on the other disk.
+    Existing(PathBuf),
+    /// A new file. It stays in memory, because a start reads back what it has written.
+    Created(FileRef),
+    Removed,
+}
+
+impl DryRunDisk {
+    /// Returns a view of `base` for a user who needs only to read it.
+    pub fn over(base: DiskRef) -> DiskRef {
+        Arc::new(Self { base, tests_permissions: false, changes: Mutex::default() })
+    }
+
+    /// Returns a view of the machine's disk in which a change fails if its permission is missing.
+    pub fn with_permissions() -> DiskRef {
+        let base = RealDisk::shared();
+        Arc::new(Self { base, tests_permissions: true, changes: Mutex::default() })
+    }
+
+    fn changes(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Content>> {
+        unpoisoned(self.changes.lock())
+    }
+
+    fn content(&self, path: &Path) -> Content {
+        self.changes().get(path).cloned().unwrap_or_else(|| Content::Existing(path.to_owned()))
+    }
+
+    /// Tests the permission to create or remove a name. A missing directory would be created in the
+    /// nearest one that exists.
+    fn check_may_change(&self, path: &Path) -> io::Result<()> {
+        if !self.tests_permissions {
+            return Ok(());
+        }
+        let directory = directory_of(path).ancestors().find(|directory| directory.exists());
+        Ok(access(directory.unwrap_or(Path::new(".")), Access::WRITE_OK | Access::EXEC_OK)?)
+    }
 }
 
 impl Disk for DryRunDisk {
     /// A missing directory is empty, as it would be after its creation.
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
-        if RealDisk.exists(directory)? { RealDisk.list(directory) } else { Ok(Vec::new()) }
+        let listed =
+            if self.base.exists(directory)? { self.base.list(directory)? } else { Vec::new() };
+        let changes = self.changes();
+        let is_unchanged = |entry: &&Entry| !changes.contains_key(&directory.join(&entry.name));
+        let mut entries: Vec<Entry> = listed.iter().filter(is_unchanged).cloned().collect();
+
+        for (path, content) in changes.iter().filter(|(it, _)| it.parent() == Some(directory)) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            match content {
+                Content::Existing(source) => {
+                    let found = listed.iter().find(|entry| source.ends_with(&entry.name));
+                    entries.extend(found.map(|entry| Entry { name, ..*entry }));
+                }
+                Content::Created(file) => {
+                    let size = file.size()?;
+                    entries.push(Entry { name, size, stored: size });
+                }
+                Content::Removed => {}
+            }
+        }
+
+        entries.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(entries)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        Ok(unpoisoned(self.created.lock()).contains_key(path) || RealDisk.exists(path)?)
+        match self.content(path) {
+            Content::Existing(source) => self.base.exists(&source),
+            Content::Created(_) => Ok(true),
+            Content::Removed => Ok(false),
+        }
+    }
+
+    fn is_dry_run(&self) -> bool {
+        true
     }
 
     fn identity(&self, path: &Path) -> io::Result<Identity> {
-        let is_new = unpoisoned(self.created.lock()).contains_key(path);
-        if is_new { Ok(Identity::default()) } else { RealDisk.identity(path) }
+        match self.content(path) {
+            Content::Existing(source) => self.base.identity(&source),
+            Content::Created(_) => Ok(Identity::default()),
+            Content::Removed => Err(io::ErrorKind::NotFound.into()),
+        }
     }
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
-        if directory.is_dir() { Ok(()) } else { check_may_change(directory) }
-    }
-
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
-        let mut created = unpoisoned(self.created.lock());
-        if mode.creates() {
-            check_may_change(path)?;
-            created.insert(path.to_owned(), Arc::new(NewFile::default()));
-        }
-        if let Some(file) = created.get(path) {
-            return Ok(file.clone());
-        }
-        // A start replaces a log that it may not write, which needs only the directory.
-        Ok(Arc::new(ExistingFile(RealDisk.open(path, OpenMode::Read)?)))
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        check_may_change(to)?;
-        let mut created = unpoisoned(self.created.lock());
-        if let Some(file) = created.remove(from) {
-            created.insert(to.to_owned(), file);
+        if self.tests_permissions && !directory.is_dir() {
+            self.check_may_change(directory)?;
         }
         Ok(())
     }
 
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
+        if mode.creates() {
+            self.check_may_change(path)?;
+            self.changes().insert(path.to_owned(), Content::Created(Arc::new(NewFile::default())));
+        }
+        match self.content(path) {
+            // A start replaces a log that it may not write, which needs only the directory.
+            Content::Existing(source) => {
+                Ok(Arc::new(ExistingFile(self.base.open(&source, OpenMode::Read)?)))
+            }
+            Content::Created(file) => Ok(file),
+            Content::Removed => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.check_may_change(to)?;
+        let content = self.content(from);
+        let mut changes = self.changes();
+        changes.insert(from.to_owned(), Content::Removed);
+        changes.insert(to.to_owned(), content);
+        Ok(())
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
-        unpoisoned(self.created.lock()).remove(path);
-        check_may_change(path)
+        self.changes().insert(path.to_owned(), Content::Removed);
+        self.check_may_change(path)
     }
 
     fn sync_directory(&self, _: &Path) -> io::Result<()> {
@@ -77,15 +150,15 @@ impl Disk for DryRunDisk {
 
     /// Grants even a lock that is held, as it will be free once that server has stopped.
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        check_may_change(path)?;
-        if path.exists() {
+        self.check_may_change(path)?;
+        if self.tests_permissions && path.exists() {
             RealDisk::open_lock_file(path)?;
         }
         Ok(Some(Lock::new(())))
     }
 }
 
-/// A real file that discards all writes.
+/// A file of the other disk that discards all writes.
 struct ExistingFile(FileRef);
 
 impl DiskFile for ExistingFile {

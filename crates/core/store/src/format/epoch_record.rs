@@ -151,6 +151,47 @@ impl EpochRecord {
         self.is_new && self.epoch_starts.is_freshly_restored()
     }
 
+    /// Returns whether an operator has discarded the data, and the member has not synchronised
+    /// since. `current` is the content of `currentEpoch`.
+    pub(crate) fn is_discarded_at(&self, current: Option<i64>) -> bool {
+        self.is_new && self.is_discarded && current.unwrap_or(0) <= self.current
+    }
+
+    /// Returns whether a zxid is of an epoch that this record does not know, so that ZooKeeper has
+    /// logged it. The epoch files do not show that ZooKeeper has run, because a crash during a
+    /// promise leaves the same ones.
+    pub(crate) fn is_before_epoch_of(&self, zxid: Zxid) -> bool {
+        i64::from(zxid.max(Zxid::ZERO).epoch()) > self.accepted.max(self.next)
+    }
+
+    /// Records the *restore point*, the zxid at which restored data ends, if a new server's history
+    /// is only this snapshot. A restore is recognised by this result and not by a marker. That also
+    /// covers restores by earlier releases, and a snapshot that was copied in by hand.
+    pub(crate) fn note_restore(&mut self, only_snapshot: Option<Zxid>) {
+        if let Some(zxid) = only_snapshot.filter(|_| self.is_new && self.last_committed.is_none()) {
+            self.epoch_starts = EpochStarts::for_restored_snapshot(zxid);
+        }
+    }
+
+    /// Returns the record of a member whose history is about to be replaced by a restore. The member
+    /// becomes new, and only its promise still counts.
+    pub(crate) fn restored(&self, current: i64) -> Self {
+        Self {
+            server: self.server,
+            accepted: self.accepted,
+            current,
+            next: current,
+            is_new: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the record of a member whose data an operator discards.
+    pub(crate) fn discarded(accepted: i64, current: i64) -> Self {
+        let is_new = true;
+        Self { accepted, current, next: current, is_new, is_discarded: true, ..Self::default() }
+    }
+
     /// Notes that the server runs standalone. If its files join an ensemble later, they count as
     /// those of a new member.
     pub(crate) fn mark_standalone(&mut self) {
@@ -282,5 +323,43 @@ mod tests {
         for text in ["", "\n", "\n12", "12 ", "12\n3", "1\r2", "12\n\0", "012\r\n"] {
             assert_eq!(parse_epoch(text.as_bytes()), None, "{text:?}");
         }
+    }
+
+    #[test]
+    fn the_epoch_record_round_trips_and_detects_corruption() {
+        let epoch_starts = EpochStarts::new(vec![
+            Milestone::default(),
+            Milestone { zxid: Zxid::new(5, 1), mark: Mark(u64::MAX) },
+        ]);
+        let accepted_mismatch = Some(AcceptedMismatch { zxid: Zxid::new(5, 3), digest: u64::MAX });
+        let record = EpochRecord {
+            server: Some(1),
+            accepted: 6,
+            current: 5,
+            next: 6,
+            is_new: true,
+            last_committed: Some(Milestone { zxid: Zxid::new(5, 7), mark: Mark(9) }),
+            epoch_starts,
+            accepted_mismatch,
+            ..EpochRecord::default()
+        };
+        let text = record.to_text();
+        assert_eq!(EpochRecord::parse(text.as_bytes()), Some(record));
+        for at in 0..text.len() {
+            let mut bytes = text.clone().into_bytes();
+            bytes[at] ^= 1;
+            assert_eq!(EpochRecord::parse(&bytes), None, "byte {at}");
+            assert_eq!(EpochRecord::parse(&text.as_bytes()[..at]), None, "{at} bytes");
+        }
+    }
+
+    /// The members of 0.1.0-pre wrote this format.
+    #[test]
+    fn epoch_record_format_1_is_parsed() {
+        let read = |text: &str| EpochRecord::parse(text.as_bytes());
+        let record = EpochRecord { accepted: 2, current: 1, next: 1, ..EpochRecord::default() };
+        assert_eq!(read("2 1 010a0084\n"), Some(record.clone()));
+        assert_eq!(read("2 1 2 028400d6\n"), Some(EpochRecord { next: 2, ..record }));
+        assert_eq!(read("2 2 010a0084\n"), None);
     }
 }

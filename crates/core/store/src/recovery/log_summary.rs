@@ -27,6 +27,12 @@ impl LogSummary {
         self.logs.contains(&first)
     }
 
+    /// Returns the zxid of a snapshot that is the whole history, and is not empty.
+    pub(crate) fn only_snapshot(&self) -> Option<Zxid> {
+        let zxid = self.snapshot_zxid;
+        (zxid > Zxid::ZERO && self.last == Milestone::unmarked(zxid)).then_some(zxid)
+    }
+
     /// Returns whether the logs have transactions on both sides of a zxid, with or without that
     /// zxid itself.
     pub fn spans(&self, zxid: Zxid) -> bool {

@@ -88,7 +88,7 @@ impl Store {
         self.durable_end.withdraw();
         let set_aside = adopt(&self.disk, &self.directories, last, label_prefix)?;
         self.inventory.logs.reset(last);
-        self.findings.corrupt_snapshot = None;
+        self.evidence.corrupt_snapshot = None;
         self.verified_snapshots.clear();
 
         // The old snapshots are set aside, and the new one was received and loaded.

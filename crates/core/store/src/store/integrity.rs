@@ -18,7 +18,7 @@ mod verify;
 pub use gap::Gap;
 pub(crate) use inventory::Inventory;
 pub use repair::{RepairHooks, TreeState, repair};
-pub use rescue::{RescueSnapshot, find_rescue_snapshots};
+pub use rescue::find_rescue_snapshots;
 pub use verify::{verify, verify_closed};
 
 use crate::disk::state_files::StateFile;

@@ -3,24 +3,15 @@
 
 use super::Store;
 use crate::format::log::visit_records;
+use crate::recovery::evidence::MixedLogs;
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::lineage::Mark;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-
-/// Two logs that hold different transactions under one zxid.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MixedLogs {
-    /// The first such zxid.
-    pub zxid: Zxid,
-    /// The two files.
-    pub paths: [PathBuf; 2],
-}
 
 impl Store {
     /// Reads all logs, and compares the records in which they overlap. Skips what it cannot read.
-    pub fn find_mixed_logs(&self) -> Option<MixedLogs> {
+    pub(super) fn find_mixed_logs(&self) -> Option<MixedLogs> {
         let directory = self.directories.logs();
         let logs = self.logs().ok()?;
         // Only the records that a later log may repeat are kept, each with the name of its log.

@@ -3,15 +3,16 @@
 
 use super::Store;
 use super::adopt::finish_adopting;
-use super::integrity::Inventory;
+use super::integrity::{Inventory, find_rescue_snapshots};
 use super::locks::DirectoryLocks;
 use crate::disk::stored::read_error;
 use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode, Stored};
 use crate::names;
 use crate::recovery::epochs::EpochFiles;
+use crate::recovery::evidence::{Evidence, Overrides};
 use crate::recovery::log_replacement;
 use crate::recovery::log_tail::repair;
-use crate::recovery::standing::StartupFindings;
+use crate::recovery::verdict::last_zxid;
 use crate::recovery::{
     self, DataLocation, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered, Replay,
 };
@@ -117,6 +118,7 @@ impl Store {
 
         // From here on, files are reached through the open directories.
         let is_simulated = !disk.is_real();
+        let has_real_paths = disk.is_real() || disk.is_dry_run();
         let held = Arc::new(DataDirectories::hold(disk, directories).map_err(snapshot_error)?);
         let disk = &(held.clone() as DiskRef);
         let locks = DirectoryLocks::acquire(disk, directories)?;
@@ -139,14 +141,15 @@ impl Store {
         held.remember_state_files(false);
         clean_up_after_crash(disk, directories)?;
 
-        // `EpochFiles::load` removes this file later, once `oxkeeper.epochs` and `oxkeeper.logdir`
-        // durably reflect the operator's confirmation.
+        // The start removes this file once the record and `oxkeeper.logdir` reflect it durably.
         let initialize = directories.log.join(INITIALIZE);
         let is_initialized =
             disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
+        let overrides =
+            Overrides { initialize: is_initialized, autocreate: options.autocreate_database };
         let log_directory = LogDirectory::new(disk, directories);
-        let LogDirectoryFindings { mismatch, corrupt_state_file, warning } =
-            check_log_directory(&log_directory, directories, options.is_member)?;
+        let LogDirectoryFindings { mismatch, is_unknown, warning } =
+            check_log_directory(&log_directory, directories, options.role.is_member())?;
         let missing_log = check_mismatch(mismatch.as_ref(), is_initialized)?;
 
         let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
@@ -163,7 +166,7 @@ impl Store {
         notes.extend(locks.warnings());
         notes.extend(warning);
         // A standalone server refuses to start beside a newer one.
-        if options.is_member {
+        if options.role.is_member() {
             note_rescue_snapshots(disk, &snapshots, history.last, &mut notes);
         }
         if is_initialized {
@@ -173,36 +176,36 @@ impl Store {
             );
         }
 
-        // A member that has lost all its data gets no empty snapshot, which the next start would
-        // take for a complete history (`gap-has-no-vote`).
         let epochs = EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
             .with_log_directory(log_directory);
-        let was_emptied = is_empty
-            && options.is_member
-            && epochs.shows_loss(options.id_among_voters).map_err(snapshot_error)?;
-        let is_lost = is_empty && !is_initialized && (!options.autocreate_database || was_emptied);
-        let last_zxid = if is_lost { Zxid(-1) } else { history.last };
-        let restore_marker =
-            read_restore_marker(disk, &snapshots, &mut notes).filter(|it| it.zxid == last_zxid);
-        let findings = StartupFindings {
-            last: last_zxid,
-            has_restore_marker: restore_marker.is_some(),
+        let restore_marker = read_restore_marker(disk, &snapshots, &mut notes);
+        let lacks = |name| disk.exists(&logs.join(name)).is_ok_and(|exists| !exists);
+        let evidence = Evidence {
+            role: options.role,
+            is_in_use: options.is_in_use,
+            force_sync: options.force_sync,
+            epochs: epochs.read_all(),
+            logs: LogSummary {
+                snapshot_zxid: snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid),
+                epoch_starts: history.epoch_starts,
+                last: Milestone { zxid: history.last, mark: history.last_mark },
+                mismatch,
+                epochs: history.epochs,
+                logs: Vec::new(),
+            },
             is_empty,
-            is_initialized,
-            unfinished: history.unfinished,
+            restore_marker: restore_marker.as_ref().map(|marker| marker.zxid),
+            unfinished_snapshot: history.unfinished,
             corrupt_snapshot: history.corrupt_snapshot,
             missing_log,
-            corrupt_state_file,
-            ..StartupFindings::default()
+            is_log_directory_unknown: is_unknown,
+            has_own_log_files: !(lacks(names::CLEAN_MARKER) && lacks(names::RESERVE)),
+            // These need the index of the logs, and so follow below.
+            mark_at_last_committed: Mark::UNKNOWN,
+            rescue_snapshots: Vec::new(),
+            mixed_logs: None,
         };
-        let logged = LogSummary {
-            snapshot_zxid: snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid),
-            epoch_starts: history.epoch_starts,
-            last: Milestone { zxid: history.last, mark: history.last_mark },
-            mismatch,
-            epochs: history.epochs,
-            logs: Vec::new(),
-        };
+        let last_zxid = last_zxid(&evidence, overrides);
 
         let mut store = Self {
             disk: disk.clone(),
@@ -210,9 +213,9 @@ impl Store {
             verified_snapshots: BTreeMap::new(),
             own_snapshots: BTreeSet::new(),
             written_snapshot: None,
-            findings,
-            logged,
-            restore_marker,
+            evidence,
+            overrides,
+            restore_marker: restore_marker.filter(|marker| marker.zxid == last_zxid),
             epochs,
             inventory: Inventory::new(held),
             durable_end,
@@ -220,26 +223,36 @@ impl Store {
         };
         let snapshot_name = snapshot.as_ref().map(|snapshot| &*snapshot.name);
         store.register_recovered_files(snapshot_name, history.index_entries)?;
-
-        if let server @ Some(_) = options.id_among_voters {
-            let found = StartupFindings { server, ..store.findings };
-            let mark_at = |zxid| store.mark_at(zxid);
-            store.findings.is_written_by_zookeeper =
-                store.epochs.is_written_by_zookeeper(found, &store.logged, &logs, mark_at);
-        }
+        store.complete_evidence(has_real_paths);
 
         let digest_at_base = history.digest_at_base;
         let is_snapshot_suspect =
             snapshot.as_ref().is_some_and(|snapshot| is_snapshot_suspect(snapshot, digest_at_base));
         Ok(Opened {
             is_snapshot_suspect,
-            needs_snapshot: snapshot.is_none() && !is_lost,
+            needs_snapshot: snapshot.is_none() && last_zxid >= Zxid::ZERO,
             last_zxid,
             log,
             store,
             snapshot,
             notes,
         })
+    }
+
+    /// Adds the evidence that takes a search. Rescue snapshots are sought outside the data
+    /// directories too, which needs real paths.
+    fn complete_evidence(&mut self, has_real_paths: bool) {
+        self.evidence.mark_at_last_committed = self.mark_at_last_committed(&self.evidence.epochs);
+        if self.evidence.role.is_member() || self.evidence.is_in_use {
+            return;
+        }
+
+        if has_real_paths {
+            self.evidence.rescue_snapshots = find_rescue_snapshots(&self.directories);
+        }
+        if self.evidence.suggests_mixed_logs() {
+            self.evidence.mixed_logs = self.find_mixed_logs();
+        }
     }
 
     /// Fills the index and the inventory with what recovery has read. `snapshot` is the name of the
@@ -249,9 +262,9 @@ impl Store {
         snapshot: Option<&str>,
         index_entries: Vec<IndexEntry>,
     ) -> Result<(), OpenError> {
-        let last = self.logged.last.zxid;
+        let last = self.evidence.logs.last.zxid;
         self.inventory.logs.reset(last);
-        for (_, end) in self.logged.epochs.iter().filter(|(_, end)| *end < last) {
+        for (_, end) in self.evidence.logs.epochs.iter().filter(|(_, end)| *end < last) {
             self.inventory.logs.add_epoch_end(*end);
         }
         for entry in index_entries {
@@ -260,7 +273,7 @@ impl Store {
 
         self.take_inventory(snapshot)
             .map_err(|error| OpenError::Io(self.directories.logs(), error))?;
-        self.logged.logs =
+        self.evidence.logs.logs =
             self.inventory.logs.needed_after(Zxid::ZERO).iter().map(|log| log.first).collect();
 
         // Loading the snapshot has verified it.
@@ -274,8 +287,8 @@ impl Store {
         }
 
         // If no record follows the snapshot, the log may still have its last transaction.
-        if self.logged.last.mark == Mark::UNKNOWN {
-            self.logged.last.mark = self.mark_at(self.logged.snapshot_zxid);
+        if self.evidence.logs.last.mark == Mark::UNKNOWN {
+            self.evidence.logs.last.mark = self.mark_at(self.evidence.logs.snapshot_zxid);
         }
         Ok(())
     }
@@ -304,8 +317,8 @@ fn clean_up_after_crash(disk: &DiskRef, directories: &Directories) -> Result<(),
 #[derive(Default)]
 struct LogDirectoryFindings {
     mismatch: Option<Mismatch>,
-    /// See [`StartupFindings::corrupt_state_file`].
-    corrupt_state_file: Option<&'static str>,
+    /// See [`Evidence::is_log_directory_unknown`].
+    is_unknown: bool,
     /// Why the file was not used.
     warning: Option<String>,
 }
@@ -327,7 +340,7 @@ fn check_log_directory(
             // An existing log shows that the disk is mounted, and `oxkeeper.epochs` then shows
             // whether the logs are complete.
             let has_logs = !log_directory.logs().map_err(log_error)?.is_empty();
-            findings.corrupt_state_file = (!has_logs).then_some(names::LOG_DIRECTORY);
+            findings.is_unknown = !has_logs;
             findings.warning =
                 Some(format!("The state file {} is corrupt. {advice}", path.display()));
             None

@@ -5,10 +5,12 @@
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
+use oxkeeper_store::recovery::evidence::{Evidence, Overrides};
+use oxkeeper_store::recovery::verdict::{MemberVerdict, Verdict, judge};
 use oxkeeper_store::recovery::{Replay, read_opaque_body};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, TERMINATOR};
 use oxkeeper_store::{
-    Directories, DiskRef, LogOptions, OpenError, OpenOptions, Opened, Store, TxnLog,
+    Directories, DiskRef, LogOptions, OpenError, OpenOptions, Opened, Refusal, Role, Store, TxnLog,
 };
 use std::io::Write;
 use std::ops::RangeInclusive;
@@ -50,6 +52,40 @@ pub(crate) fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
         &OpenOptions::default(),
         read_opaque_body,
     )
+}
+
+/// Judges an open directory as that of a member, and writes the verdict.
+pub(crate) fn start_as(store: &Store, id: Option<i64>) -> Result<MemberVerdict, Refusal> {
+    start_on(store, id, store.reread_evidence(), store.overrides())
+}
+
+/// Does the same as [`start_as`] with other evidence.
+pub(crate) fn start_on(
+    store: &Store,
+    id: Option<i64>,
+    evidence: Evidence,
+    overrides: Overrides,
+) -> Result<MemberVerdict, Refusal> {
+    let evidence = Evidence { role: Role::Member { id, is_among_voters: false }, ..evidence };
+    let Verdict::Member(verdict) = judge(&evidence, None, overrides)? else { unreachable!() };
+    store.epochs().record_member(&evidence, &verdict)?;
+    Ok(*verdict)
+}
+
+/// Does the same as [`start_as`] as if the history ended with `last`.
+pub(crate) fn start_at(store: &Store, last: Zxid) -> Result<MemberVerdict, Refusal> {
+    let mut evidence = Evidence { is_empty: false, ..store.reread_evidence() };
+    evidence.logs.last.zxid = last;
+    start_on(store, None, evidence, Overrides::default())
+}
+
+/// Judges an open directory as that of a standalone server, and writes the verdict.
+pub(crate) fn start_alone(store: &Store) -> Result<(), Refusal> {
+    let evidence = Evidence { role: Role::Standalone, ..store.reread_evidence() };
+    let Verdict::Standalone(verdict) = judge(&evidence, None, store.overrides())? else {
+        unreachable!()
+    };
+    store.record_standalone(&verdict)
 }
 
 /// Writes a snapshot whose body says its zxid.

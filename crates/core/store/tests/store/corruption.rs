@@ -2,12 +2,12 @@
 
 use crate::common;
 
-use crate::common::{body, open, options, payload};
-use oxkeeper_proto::{Mark, Zxid};
+use crate::common::{body, open, options, payload, start_at};
+use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::recover;
-use oxkeeper_store::{Corrupt, LogOptions, LogSummary, OpenOptions, StartupFindings, Store};
+use oxkeeper_store::{Corrupt, LogOptions, OpenOptions, Store};
 use std::path::Path;
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -371,11 +371,11 @@ fn irregular_logs_left_by_zookeeper_are_accepted() {
 
 /// A promise can only have become a stronger one, and the history keeps its epoch.
 fn is_harmless(disk: &SimDisk, case: &str) {
-    let found = StartupFindings { last: Zxid::new(127, 3), ..StartupFindings::default() };
-    if let Ok(epochs) =
-        open(disk).unwrap().store.epochs().load(found, &LogSummary::default(), |_| Mark::UNKNOWN)
-    {
-        assert!(epochs.accepted >= 127 && epochs.current == 127, "{case}: {epochs:?}");
+    if let Ok(epochs) = start_at(&open(disk).unwrap().store, Zxid::new(127, 3)) {
+        assert!(
+            epochs.record().accepted >= 127 && epochs.record().current == 127,
+            "{case}: {epochs:?}"
+        );
     }
 }
 

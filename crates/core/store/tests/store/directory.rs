@@ -2,15 +2,13 @@
 
 use crate::common;
 
-use crate::common::{directories, history, open, options, payload, shared};
+use crate::common::{directories, history, open, options, payload, shared, start_at, start_on};
 use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, Zxid};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
+use oxkeeper_store::recovery::evidence::{Evidence, Overrides};
 use oxkeeper_store::recovery::read_opaque_body;
-use oxkeeper_store::{
-    Directories, EpochFiles, LogSummary, OpenError, OpenOptions, RealDisk, StartupFindings, Store,
-    mark_as_new_member,
-};
+use oxkeeper_store::{Directories, OpenError, OpenOptions, RealDisk, Store, mark_as_new_member};
 use std::io::Write as _;
 use std::path::Path;
 
@@ -300,6 +298,7 @@ fn files_that_were_moved_aside_are_not_recovered() {
 #[test]
 fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() {
     let start = |disk: &SimDisk, autocreate_database| {
+        let autocreate_database = Some(autocreate_database);
         let options = OpenOptions { autocreate_database, ..OpenOptions::default() };
         let opened =
             Store::open_with_reader(&shared(disk), &directories(), &options, read_opaque_body)
@@ -316,11 +315,11 @@ fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() 
         (Zxid(0), true),
         "the mark counts until its effect is written down"
     );
-    let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
+    let options = OpenOptions { autocreate_database: Some(false), ..OpenOptions::default() };
     let store = Store::open_with_reader(&shared(&disk), &directories(), &options, read_opaque_body)
         .unwrap()
         .store;
-    store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+    common::start_alone(&store).unwrap();
     drop(store);
     disk.power_cut(7);
     assert_eq!(start(&disk, false), (Zxid(-1), false), "the mark is used up");
@@ -385,16 +384,10 @@ fn directory_sizes_exclude_oxkeeper_files() {
     assert_eq!(opened.store.sizes().unwrap(), (all, all));
 }
 
-/// Returns the findings of a start whose history ends here.
-fn findings_up_to(last: Zxid) -> StartupFindings {
-    StartupFindings { last, ..StartupFindings::default() }
-}
-
-/// Returns the epochs and the standing.
-fn load_epochs(epochs: &EpochFiles, last: Zxid) -> (i64, i64, Standing) {
-    let loaded =
-        epochs.load(findings_up_to(last), &LogSummary::default(), |_| Mark::UNKNOWN).unwrap();
-    (loaded.accepted, loaded.current, loaded.standing)
+/// Returns the epochs and the standing of a start whose history ends here.
+fn load_epochs(disk: &SimDisk, last: Zxid) -> (i64, i64, Standing) {
+    let verdict = start_at(&open(disk).unwrap().store, last).unwrap();
+    (verdict.record().accepted, verdict.record().current, verdict.state().standing())
 }
 
 #[test]
@@ -408,26 +401,24 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
     for seed in 0..20 {
         let disk = disk.fork();
         disk.power_cut(seed);
-        let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(load_epochs(&epochs, Zxid::new(1, 5)), (2, 1, Standing::Whole));
-        assert_eq!(load_epochs(&epochs, Zxid::new(2, 1)), (2, 2, Standing::Whole));
+        assert_eq!(load_epochs(&disk, Zxid::new(1, 5)), (2, 1, Standing::Whole));
+        assert_eq!(load_epochs(&disk, Zxid::new(2, 1)), (2, 2, Standing::Whole));
         disk.power_cut(seed);
-        let epochs = open(&disk).unwrap().store.epochs();
         assert_eq!(
-            load_epochs(&epochs, Zxid::new(3, 1)),
+            load_epochs(&disk, Zxid::new(3, 1)),
             (3, 3, Standing::New),
             "a history that was never promised here"
         );
     }
     let disk = SimDisk::new();
     let fresh = open(&disk).unwrap().store.epochs();
-    assert_eq!(load_epochs(&fresh, Zxid(0)), (0, 0, Standing::New));
+    assert_eq!(load_epochs(&disk, Zxid(0)), (0, 0, Standing::New));
     // A new member that dies in its first synchronisation has not got the epoch that it was being
     // synchronised for.
     fresh.set_accepted(3, false).unwrap();
     fresh.announce_current(3).unwrap();
-    assert_eq!(load_epochs(&fresh, Zxid(0)), (3, 0, Standing::New));
-    assert_eq!(load_epochs(&fresh, Zxid::new(2, 7)), (3, 2, Standing::New));
+    assert_eq!(load_epochs(&disk, Zxid(0)), (3, 0, Standing::New));
+    assert_eq!(load_epochs(&disk, Zxid::new(2, 7)), (3, 2, Standing::New));
 }
 
 #[test]
@@ -442,16 +433,14 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
     assert_eq!(shared(&disk).read(current).unwrap(), b"3");
     for seed in 0..20 {
         let disk = disk.fork();
-        let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(load_epochs(&epochs, last), (4, 1, Standing::Whole), "the record knows better");
+        assert_eq!(load_epochs(&disk, last), (4, 1, Standing::Whole), "the record knows better");
         disk.power_cut(seed);
         assert_eq!(shared(&disk).read(current).unwrap(), b"1", "nor does Java claim it");
     }
     // Java has followed a later leader.
     disk.put(Path::new("/data/version-2/acceptedEpoch"), b"5");
     disk.put(current, b"5");
-    let epochs = open(&disk).unwrap().store.epochs();
-    assert_eq!(load_epochs(&epochs, last), (5, 5, Standing::Whole));
+    assert_eq!(load_epochs(&disk, last), (5, 5, Standing::Whole));
 }
 
 /// The record may be behind, after a crash or after Java; from the next start on it is not.
@@ -463,11 +452,10 @@ fn the_epoch_record_written_at_startup_detects_later_corruption() {
     epochs.set_current(1).unwrap();
     disk.put(Path::new("/data/version-2/acceptedEpoch"), b"3");
     let last = Zxid::new(1, 5);
-    assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
+    assert_eq!(load_epochs(&disk, last), (3, 1, Standing::Whole));
     disk.power_cut(1);
     disk.corrupt_byte(Path::new("/data/version-2/currentEpoch"), 0, |byte| byte ^ 2);
-    let epochs = open(&disk).unwrap().store.epochs();
-    assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
+    assert_eq!(load_epochs(&disk, last), (3, 1, Standing::Whole));
 }
 
 /// The limit that `docs/internals/lost-data.md` states.
@@ -481,11 +469,11 @@ fn a_current_epoch_that_changes_to_the_pending_promise_is_detected_only_after_a_
         epochs.set_current(1).unwrap();
         epochs.set_accepted(3, false).unwrap();
         if has_restarted {
-            load_epochs(&epochs, last);
+            load_epochs(&disk, last);
         }
 
         disk.put(Path::new("/data/version-2/currentEpoch"), b"3");
-        assert_eq!(load_epochs(&epochs, last), (3, expected, Standing::Whole));
+        assert_eq!(load_epochs(&disk, last), (3, expected, Standing::Whole));
     }
 }
 
@@ -493,11 +481,11 @@ fn a_current_epoch_that_changes_to_the_pending_promise_is_detected_only_after_a_
 fn a_promise_alone_does_not_make_a_new_member_whole() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
-    load_epochs(&epochs, Zxid(0));
+    load_epochs(&disk, Zxid(0));
     epochs.set_accepted(3, false).unwrap();
     epochs.record_committed(Some(1), Milestone::default(), &EpochStarts::default(), None).unwrap();
 
-    assert_eq!(load_epochs(&epochs, Zxid(0)), (3, 0, Standing::New));
+    assert_eq!(load_epochs(&disk, Zxid(0)), (3, 0, Standing::New));
 }
 
 /// An observer is not bound by its promise.
@@ -510,7 +498,7 @@ fn a_current_epoch_below_the_promise_is_recorded() {
     epochs.set_accepted(5, false).unwrap();
     epochs.set_current(3).unwrap();
 
-    assert_eq!(load_epochs(&epochs, Zxid::new(1, 5)), (5, 3, Standing::Whole));
+    assert_eq!(load_epochs(&disk, Zxid::new(1, 5)), (5, 3, Standing::Whole));
 }
 
 #[test]
@@ -524,43 +512,45 @@ fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
     epochs.record_utf8_epoch(3).unwrap();
     epochs.record_utf8_epoch(2).unwrap();
     epochs.record_committed(Some(1), committed, &EpochStarts::default(), None).unwrap();
-    assert_eq!(epochs.utf8_epoch(|_| Mark(7)), None, "beside another history");
+    let utf8_epoch_at = |store: &Store, mark_at_last_committed| {
+        Evidence { mark_at_last_committed, ..store.reread_evidence() }.utf8_epoch()
+    };
+    assert_eq!(utf8_epoch_at(&store, Mark(7)), None, "beside another history");
     drop(store);
 
     let after = |change: &dyn Fn(&SimDisk, &Store)| {
         let disk = disk.fork();
         let store = open(&disk).unwrap().store;
         change(&disk, &store);
-        store.epochs().utf8_epoch(|zxid| store.mark_at(zxid))
+        store.reread_evidence().utf8_epoch()
     };
-    let start_as = |server, store: &Store| {
-        let found = StartupFindings { server: Some(server), ..store.startup_findings() };
-        store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid)).unwrap();
+    let start_member = |server, store: &Store| {
+        common::start_as(&store, Some(server)).unwrap();
     };
     let start_standalone = |store: &Store| {
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+        common::start_alone(&store).unwrap();
     };
     let accepted = Path::new("/data/version-2/acceptedEpoch");
 
-    assert_eq!(after(&|_, store| start_as(1, store)), Some(3));
-    assert_eq!(after(&|_, store| start_as(2, store)), Some(3), "a copy has the same history");
+    assert_eq!(after(&|_, store| start_member(1, store)), Some(3));
+    assert_eq!(after(&|_, store| start_member(2, store)), Some(3), "a copy has the same history");
     assert_eq!(after(&|_, store| start_standalone(store)), None);
     assert_eq!(after(&|_, store| store.epochs().reset().unwrap()), None);
 
     // The log has the last committed transaction, so the epoch files do not matter.
     let start_without_epoch_file = |disk: &SimDisk, store: &Store| {
         shared(disk).remove(accepted).unwrap();
-        start_as(1, store);
+        start_member(1, store);
     };
     assert_eq!(after(&start_without_epoch_file), Some(3));
     assert_eq!(after(&|disk, _| disk.put(accepted, b"2")), Some(3));
 
     // Otherwise only a lower promise shows that they were replaced.
-    let epochs = open(&disk).unwrap().store.epochs();
+    let store = open(&disk).unwrap().store;
     disk.put(accepted, b"2");
-    assert_eq!(epochs.utf8_epoch(|_| Mark::UNKNOWN), None);
+    assert_eq!(utf8_epoch_at(&store, Mark::UNKNOWN), None);
     shared(&disk).remove(accepted).unwrap();
-    assert_eq!(epochs.utf8_epoch(|_| Mark::UNKNOWN), Some(3));
+    assert_eq!(utf8_epoch_at(&store, Mark::UNKNOWN), Some(3));
 }
 
 /// Otherwise its vote could count for a leader that lacks what it has acknowledged.
@@ -580,21 +570,21 @@ fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
         .unwrap();
     let load = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
-        store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN)
+        common::start_as(&store, Some(1))
     };
     let mut failures = 0;
     for operation in 0..30 {
         let disk = disk.fork();
         let store = open(&disk).unwrap().store;
         disk.cut_power_before(operation);
-        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
-        failures += usize::from(
-            store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN).is_err(),
-        );
+        failures += usize::from(common::start_as(&store, Some(1)).is_err());
         disk.crash();
         disk.power_cut(operation);
-        assert_eq!(load(&disk).unwrap().standing, Standing::New, "before operation {operation}");
+        assert_eq!(
+            load(&disk).unwrap().state().standing(),
+            Standing::New,
+            "before operation {operation}"
+        );
     }
     assert!(failures > 3, "{failures}");
 }
@@ -608,7 +598,7 @@ fn an_epoch_record_in_format_1_implies_complete_data() {
         for (name, text) in files {
             disk.put(&Path::new("/data/version-2").join(name), text.as_bytes());
         }
-        open(&disk).unwrap().store.epochs()
+        disk
     };
     let last = Zxid::new(1, 5);
     let files =
@@ -627,24 +617,17 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_ne!(committed.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
-        store
-            .epochs()
-            .load(
-                StartupFindings { server: Some(server), ..store.startup_findings() },
-                store.log_summary(),
-                |zxid| store.mark_at(zxid),
-            )
-            .unwrap()
+        common::start_as(&store, Some(server)).unwrap()
     };
-    assert_eq!(load(&disk, 1).standing, Standing::New, "a single server's files");
+    assert_eq!(load(&disk, 1).state().standing(), Standing::New, "a single server's files");
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1, false).unwrap();
     epochs.set_current(1).unwrap();
     epochs.record_committed(Some(1), committed, &EpochStarts::for_empty_history(), None).unwrap();
     let loaded = load(&disk, 1);
     assert_eq!(
-        (loaded.standing, loaded.last_committed, loaded.epoch_starts),
-        (Standing::Whole, Some(committed), EpochStarts::for_empty_history())
+        (loaded.state().standing(), loaded.record().last_committed, &loaded.record().epoch_starts),
+        (Standing::Whole, Some(committed), &EpochStarts::for_empty_history())
     );
     // Other files are put there.
     let other = disk.fork();
@@ -658,8 +641,12 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         )
         .unwrap();
     let loaded = load(&other, 1);
-    assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, None), "{loaded:?}");
-    assert_eq!(load(&disk.fork(), 2).standing, Standing::New, "of another member");
+    assert_eq!(
+        (loaded.state().standing(), loaded.record().last_committed),
+        (Standing::New, None),
+        "{loaded:?}"
+    );
+    assert_eq!(load(&disk.fork(), 2).state().standing(), Standing::New, "of another member");
     // Or they end too early.
     let shorter = disk.fork();
     open(&shorter)
@@ -673,10 +660,10 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
             None,
         )
         .unwrap();
-    assert_eq!(load(&shorter, 1).standing, Standing::Gap);
+    assert_eq!(load(&shorter, 1).state().standing(), Standing::Gap);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary())
+        common::start_alone(&store)
     };
     assert!(alone(&shorter).is_err());
     // A server that has run alone is new when it joins others, and remembers its last committed
@@ -695,18 +682,24 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         )
         .unwrap();
     let loaded = load(&single, 1);
-    assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, Some(committed)));
+    assert_eq!(
+        (loaded.state().standing(), loaded.record().last_committed),
+        (Standing::New, Some(committed))
+    );
     shorter.put(Path::new("/data/initialize"), b"");
     let loaded = load(&shorter, 1);
     assert_eq!(
-        (loaded.standing, loaded.last_committed, loaded.accepted),
+        (loaded.state().standing(), loaded.record().last_committed, loaded.record().accepted),
         (Standing::New, None, 1),
         "{loaded:?}"
     );
     // `oxkeeper restore --member` says so before it puts files there.
     mark_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     let loaded = load(&disk, 1);
-    assert_eq!((loaded.standing, loaded.last_committed, loaded.accepted), (Standing::New, None, 1));
+    assert_eq!(
+        (loaded.state().standing(), loaded.record().last_committed, loaded.record().accepted),
+        (Standing::New, None, 1)
+    );
 }
 
 #[test]
@@ -721,11 +714,11 @@ fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
     mark_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     common::write_snapshot(&mut store, point, Compression::None, 40).unwrap();
     drop(store);
-    let start = |disk: &SimDisk, is_allowed_by_operator| {
+    let start = |disk: &SimDisk, is_allowed: bool| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { is_allowed_by_operator, ..store.startup_findings() };
-        let loaded = store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN).unwrap();
-        loaded.epoch_starts.restore_point()
+        let overrides = Overrides { autocreate: is_allowed.then_some(true), ..store.overrides() };
+        let loaded = start_on(&store, None, store.reread_evidence(), overrides).unwrap();
+        loaded.record().epoch_starts.restore_point()
     };
     assert_eq!([false, true, false].map(|it| start(&disk, it)), [Some(point), None, Some(point)]);
 
@@ -767,10 +760,8 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
         .unwrap();
     let load_epochs = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
-        let loaded =
-            store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid)).unwrap();
-        (loaded.standing, loaded.last_committed.map(|committed| committed.zxid))
+        let loaded = common::start_as(&store, Some(1)).unwrap();
+        (loaded.state().standing(), loaded.record().last_committed.map(|committed| committed.zxid))
     };
     assert_eq!(load_epochs(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
     disk.put(&Path::new(DIRECTORY).join("acceptedEpoch"), b"2");
@@ -792,27 +783,14 @@ fn a_member_with_an_unfinished_snapshot_starts_but_cannot_vote() {
     };
     let opened = put("snapshot.100000005");
     assert_eq!(
-        (opened.last_zxid, opened.store.startup_findings().unfinished),
+        (opened.last_zxid, opened.store.evidence().unfinished_snapshot),
         (Zxid(30), Some(Zxid::new(1, 5)))
     );
-    assert!(
-        opened
-            .store
-            .epochs()
-            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
-            .is_err(),
-        "nobody else has the rest"
-    );
+    assert!(common::start_alone(&opened.store).is_err(), "nobody else has the rest");
     // One of the server's own is proven by the log.
     let opened = put("snapshot.19");
-    assert_eq!((opened.last_zxid, opened.store.startup_findings().unfinished), (Zxid(30), None));
-    assert!(
-        opened
-            .store
-            .epochs()
-            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
-            .is_ok()
-    );
+    assert_eq!((opened.last_zxid, opened.store.evidence().unfinished_snapshot), (Zxid(30), None));
+    assert!(common::start_alone(&opened.store).is_ok());
 }
 
 #[test]
@@ -820,14 +798,14 @@ fn the_initialize_file_applies_to_one_start_only() {
     for seed in 0..20 {
         let disk = SimDisk::new();
         disk.put(Path::new("/data/initialize"), b"");
-        assert!(open(&disk).unwrap().store.startup_findings().is_initialized);
+        assert!(open(&disk).unwrap().store.overrides().initialize);
         disk.power_cut(seed);
         let store = open(&disk).unwrap().store;
-        assert!(store.startup_findings().is_initialized, "seed {seed}: nothing has come of it yet");
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+        assert!(store.overrides().initialize, "seed {seed}: nothing has come of it yet");
+        common::start_alone(&store).unwrap();
         drop(store);
         disk.power_cut(seed);
-        assert!(!open(&disk).unwrap().store.startup_findings().is_initialized, "seed {seed}");
+        assert!(!open(&disk).unwrap().store.overrides().initialize, "seed {seed}");
     }
 }
 
@@ -836,7 +814,7 @@ fn a_standalone_server_starts_on_a_full_disk() {
     let disk = filled_directory(&[20]);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary())
+        common::start_alone(&store)
     };
     let full = disk.fork();
     full.set_capacity(Some(0));
@@ -861,15 +839,7 @@ fn a_standalone_server_starts_on_a_full_disk() {
 fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
     let standing = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        store
-            .epochs()
-            .load(
-                StartupFindings { server: Some(1), ..store.startup_findings() },
-                store.log_summary(),
-                |zxid| store.mark_at(zxid),
-            )
-            .unwrap()
-            .standing
+        common::start_as(&store, Some(1)).unwrap().state().standing()
     };
     let disk = filled_directory(&[]);
     let mut store = open(&disk).unwrap().store;

@@ -1,13 +1,14 @@
 //! A member whose data was discarded or removed has no vote, however often it starts.
 
-use crate::common::{directories, log_each, shared, start, write_snapshot};
-use oxkeeper_proto::{Mark, Standing, Zxid};
+use crate::common::{directories, log_each, shared, start, start_as, write_snapshot};
+use oxkeeper_proto::{Standing, Zxid};
 use oxkeeper_store::disk::OpenMode;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::recovery::verdict::MemberVerdict;
 use oxkeeper_store::store::discard::{Remains, discard};
-use oxkeeper_store::{Disk as _, Epochs, OpenOptions, Store};
+use oxkeeper_store::{Disk as _, OpenOptions, Store};
 
 /// Returns the disk of a member in epoch 3.
 fn member() -> SimDisk {
@@ -20,15 +21,15 @@ fn member() -> SimDisk {
     disk
 }
 
-fn start_member(disk: &SimDisk) -> Epochs {
-    let options = OpenOptions { is_member: true, ..OpenOptions::default() };
+fn start_member(disk: &SimDisk) -> MemberVerdict {
+    let options = OpenOptions { role: oxkeeper_store::Role::VOTER, ..OpenOptions::default() };
     let opened = Store::open_with_reader(&shared(disk), &directories(), &options, read_opaque_body);
     let mut opened = opened.unwrap();
     if opened.needs_snapshot {
         write_snapshot(&mut opened.store, Zxid::ZERO, Compression::None, 40).unwrap();
     }
     let store = opened.store;
-    store.epochs().load(store.startup_findings(), store.log_summary(), |_| Mark::UNKNOWN).unwrap()
+    start_as(&store, None).unwrap()
 }
 
 #[test]
@@ -40,7 +41,7 @@ fn an_emptied_member_has_a_gap_at_every_start() {
     }
 
     for _ in 0..3 {
-        assert_eq!(start_member(&disk).standing, Standing::Gap);
+        assert_eq!(start_member(&disk).state().standing(), Standing::Gap);
     }
 }
 
@@ -52,8 +53,10 @@ fn a_discard_keeps_the_promise_and_leaves_a_gap_however_full_the_disk_is() {
         discard(&shared(&disk), &directories(), Remains::Gap).unwrap();
 
         for _ in 0..3 {
-            let Epochs { standing, accepted, current, last_committed, .. } = start_member(&disk);
-            let found = (standing, accepted, current, last_committed);
+            let verdict = start_member(&disk);
+            let record = verdict.record();
+            let standing = verdict.state().standing();
+            let found = (standing, record.accepted, record.current, record.last_committed);
             assert_eq!(found, (Standing::Gap, 3, 0, None), "{free_bytes} bytes");
         }
     }
@@ -96,8 +99,8 @@ fn the_gap_outlasts_an_empty_snapshot_and_ends_with_a_synchronisation() {
 
     // ZooKeeper and 0.9.0 write that snapshot at their start.
     drop(start(&disk, true));
-    assert_eq!(start_member(&disk).standing, Standing::Gap);
+    assert_eq!(start_member(&disk).state().standing(), Standing::Gap);
 
     start(&disk, true).0.epochs().set_current(3).unwrap();
-    assert_eq!(start_member(&disk).standing, Standing::Whole);
+    assert_eq!(start_member(&disk).state().standing(), Standing::Whole);
 }

@@ -5,7 +5,8 @@ use oxkeeper_proto::{EpochStarts, Milestone, Standing, Zxid};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::names::{self, Compression};
-use oxkeeper_store::{EpochFiles, Epochs, Store};
+use oxkeeper_store::recovery::verdict::MemberVerdict;
+use oxkeeper_store::{EpochFiles, Store};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -21,12 +22,9 @@ fn path(name: &str) -> PathBuf {
     PathBuf::from("/data/version-2").join(name)
 }
 
-fn start(disk: &SimDisk) -> (Store, Epochs) {
+fn start(disk: &SimDisk) -> (Store, MemberVerdict) {
     let store = open(disk).unwrap().store;
-    let epochs = store
-        .epochs()
-        .load(store.startup_findings(), store.log_summary(), |zxid| store.mark_at(zxid))
-        .unwrap();
+    let epochs = common::start_as(&store, None).unwrap();
     (store, epochs)
 }
 
@@ -134,9 +132,12 @@ fn a_power_cut_during_an_election_keeps_the_history_and_what_was_acknowledged() 
         found.insert(stored);
 
         let (store, epochs) = start(disk);
-        assert_eq!((epochs.standing, store.log_summary().last.zxid), (Standing::Whole, LAST));
-        assert_eq!([epochs.accepted, epochs.current], [stored[0], stored[2]]);
-        assert!(epochs.accepted == NEW || !has_promised);
+        assert_eq!(
+            (epochs.state().standing(), store.log_summary().last.zxid),
+            (Standing::Whole, LAST)
+        );
+        assert_eq!([epochs.record().accepted, epochs.record().current], [stored[0], stored[2]]);
+        assert!(epochs.record().accepted == NEW || !has_promised);
         assert!(stored == [NEW; 3] || !has_acknowledged);
     });
 
@@ -157,7 +158,7 @@ fn a_restart_fsyncs_each_file_once_and_leaves_the_postponed_update_of_the_record
     // The directory, the snapshot and the logs.
     assert_eq!(count_syncs(&disk, || drop(start(&disk))), 2 + HISTORY.len() as u64);
     let (store, found) = start(&disk);
-    assert_eq!((found.standing, found.current), (Standing::Whole, NEW));
+    assert_eq!((found.state().standing(), found.record().current), (Standing::Whole, NEW));
     assert_eq!(count_syncs(&disk, || store.epochs().set_current(NEW).unwrap()), 0);
 }
 
@@ -198,8 +199,7 @@ fn either_server_starts_after_a_power_cut_during_a_rejoin() {
         let rejoin = |disk: &SimDisk, is_logged: &mut bool| -> Option<()> {
             let store = open(disk).ok()?.store;
             let epochs = store.epochs();
-            let mark_at = |zxid| store.mark_at(zxid);
-            epochs.load(store.startup_findings(), store.log_summary(), mark_at).ok()?;
+            common::start_as(&store, None).ok()?;
             epochs.set_accepted(promised, false).ok()?;
             epochs.announce_current(NEW).ok()?;
 
@@ -226,9 +226,9 @@ fn either_server_starts_after_a_power_cut_during_a_rejoin() {
                 drop(store);
 
                 let (_, epochs) = start(&disk);
-                assert_eq!(epochs.standing, Standing::Whole);
-                assert!(epochs.current == promised || !has_acknowledged);
-                assert!(epochs.current == OLD || last == new_zxid);
+                assert_eq!(epochs.state().standing(), Standing::Whole);
+                assert!(epochs.record().current == promised || !has_acknowledged);
+                assert!(epochs.record().current == OLD || last == new_zxid);
             }
             if has_acknowledged {
                 break;
@@ -247,8 +247,8 @@ fn a_power_cut_after_a_restart_between_promise_and_catch_up_keeps_the_promise() 
     let elect = |epochs: &EpochFiles| epochs.set_current(NEW).is_ok();
     cut_power_everywhere(&disk, prepare, elect, |disk, &has_acknowledged| {
         let (_, epochs) = start(disk);
-        assert_eq!((epochs.standing, epochs.accepted), (Standing::Whole, NEW));
-        assert!(epochs.current == NEW || !has_acknowledged);
+        assert_eq!((epochs.state().standing(), epochs.record().accepted), (Standing::Whole, NEW));
+        assert!(epochs.record().current == NEW || !has_acknowledged);
     });
 }
 
@@ -268,7 +268,8 @@ fn a_member_with_a_hole_has_no_vote_after_a_power_cut_during_its_promise() {
         remove_log(disk);
         epochs
     };
-    let has_no_vote = |disk: &SimDisk, _: &bool| assert_eq!(start(disk).1.standing, Standing::Gap);
+    let has_no_vote =
+        |disk: &SimDisk, _: &bool| assert_eq!(start(disk).1.state().standing(), Standing::Gap);
 
     let promise = |has_lost_log| move |it: &EpochFiles| it.set_accepted(NEW, has_lost_log).is_ok();
     cut_power_everywhere(&member(), before_the_start, promise(false), has_no_vote);

@@ -7,8 +7,9 @@ use oxkeeper_store::disk::atomic_file::{replacement_path, write_atomically};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::recovery::verdict::MemberVerdict;
 use oxkeeper_store::store::adopt::replace_history;
-use oxkeeper_store::{Directories, Disk as _, Epochs, OpenOptions, Opened, Store};
+use oxkeeper_store::{Directories, Disk as _, OpenOptions, Opened, Store};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -38,10 +39,9 @@ fn open(disk: &SimDisk) -> Outcome<Opened<Vec<u8>>> {
     Ok(Store::open_with_reader(&shared(disk), &directories(), &options, read_opaque_body)?)
 }
 
-fn start(disk: &SimDisk) -> Outcome<(Store, Epochs)> {
+fn start(disk: &SimDisk) -> Outcome<(Store, MemberVerdict)> {
     let Opened { mut store, needs_snapshot, .. } = open(disk)?;
-    let found = store.startup_findings();
-    let epochs = store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid))?;
+    let epochs = common::start_as(&store, None)?;
     store.data_directories().remember_state_files(true);
     if needs_snapshot {
         write_snapshot(&mut store, Zxid::ZERO, Compression::None, 40)?;
@@ -99,7 +99,7 @@ fn a_start_refuses_without_a_deleted_state_file_until_the_operator_decides() {
         disk.remove(&replacement).unwrap();
         // A failure to write `oxkeeper.logdir` does not stop the append.
         let last = if name == names::LOG_DIRECTORY { Zxid::new(2, 1) } else { LAST };
-        assert_eq!(start(&disk).unwrap().0.startup_findings().last, last);
+        assert_eq!(start(&disk).unwrap().0.log_summary().last.zxid, last);
     }
 }
 
@@ -109,7 +109,7 @@ fn a_member_that_has_lost_its_log_gains_no_vote_with_a_deleted_state_file() {
         let disk = member();
         disk.remove(&Path::new("/logs/version-2").join(names::log_name(LAST))).unwrap();
         let (store, epochs) = start(&disk).unwrap();
-        assert_eq!(epochs.standing, Standing::Gap);
+        assert_eq!(epochs.state().standing(), Standing::Gap);
 
         // The second attempt fails too, and must not remove the evidence of the first.
         let _reader = disk.open(&path(name), OpenMode::Read).unwrap();
@@ -141,7 +141,7 @@ fn a_restored_member_starts_without_a_deleted_state_file() {
 
     disk.put(&path("restored"), &disk.read(&path("snapshot.0")).unwrap());
     replace_history(&shared(&disk), &directories(), &path("restored"), Zxid::ZERO).unwrap();
-    assert_eq!(start(&disk).unwrap().1.standing, Standing::New);
+    assert_eq!(start(&disk).unwrap().1.state().standing(), Standing::New);
 }
 
 #[test]
@@ -156,8 +156,8 @@ fn a_retry_replaces_a_deleted_epoch_file() {
 
         disk.lose_unsynced();
         let (_, epochs) = start(&disk).unwrap();
-        assert_eq!((epochs.standing, epochs.accepted), (Standing::Whole, 2));
-        assert_eq!(epochs.last_committed.map(|it| it.zxid), Some(LAST));
+        assert_eq!((epochs.state().standing(), epochs.record().accepted), (Standing::Whole, 2));
+        assert_eq!(epochs.record().last_committed.map(|it| it.zxid), Some(LAST));
     }
 }
 
@@ -169,7 +169,10 @@ fn a_deleted_current_epoch_has_its_old_number_after_a_restart() {
     disk.crash();
 
     let (_, epochs) = start(&disk).unwrap();
-    assert_eq!((epochs.standing, epochs.accepted, epochs.current), (Standing::Whole, 2, 1));
+    assert_eq!(
+        (epochs.state().standing(), epochs.record().accepted, epochs.record().current),
+        (Standing::Whole, 2, 1)
+    );
 }
 
 #[test]

@@ -9,10 +9,11 @@ use crate::common::{options, payload, write_snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::DirectoryWarning;
 use oxkeeper_store::names::Compression;
+use oxkeeper_store::recovery::evidence::RescueSnapshot;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::store::integrity::{
-    RepairHooks, RescueSnapshot, TreeState, find_rescue_snapshots, repair, verify,
+    RepairHooks, TreeState, find_rescue_snapshots, repair, verify,
 };
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
@@ -101,7 +102,7 @@ impl RunningStore {
     fn crash_and_start(self) -> (Store, TempDir) {
         drop((self.store, self.log));
         let store = open(&self.root);
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+        common::start_alone(&store).unwrap();
         (store, self.root)
     }
 }
@@ -178,7 +179,7 @@ fn each_kind_of_corruption_is_detected_and_repaired() {
             assert!(is_kept || evidence.is_none(), "{name} {description}");
             assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"1");
             assert_eq!(
-                server.crash_and_start().0.startup_findings().last,
+                server.crash_and_start().0.log_summary().last.zxid,
                 LAST,
                 "{name} {description}"
             );
@@ -275,7 +276,7 @@ fn deleted_files_are_restored_from_open_descriptors() {
         server.try_repair(TreeState::Uncommitted).0.unwrap();
         assert!(read() == before && verify(&server.store).unwrap().is_empty());
     }
-    assert_eq!(server.crash_and_start().0.startup_findings().last, LAST);
+    assert_eq!(server.crash_and_start().0.log_summary().last.zxid, LAST);
 }
 
 #[test]
@@ -320,7 +321,7 @@ fn a_complete_copy_of_the_open_log_blocks_no_repair() {
     server.repair();
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
     server.log.sync().unwrap();
-    assert_eq!(server.crash_and_start().0.startup_findings().last, Zxid(LAST.0 + 1));
+    assert_eq!(server.crash_and_start().0.log_summary().last.zxid, Zxid(LAST.0 + 1));
 }
 
 #[test]
@@ -391,7 +392,7 @@ fn new_files_follow_a_moved_directory() {
         server.rename("b", log);
         assert_eq!(server.store().warning(), None);
         assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"2");
-        assert_eq!(server.crash_and_start().0.startup_findings().last, Zxid(LAST.0 + 1));
+        assert_eq!(server.crash_and_start().0.log_summary().last.zxid, Zxid(LAST.0 + 1));
     }
 }
 
@@ -452,11 +453,11 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
         // Only this server finds it, until an operator gives it up.
         let neighbour = Directories::single(server.at("other"));
         assert_eq!(find_rescue_snapshots(&neighbour), [], "{case}");
-        let found = server.store().rescue_snapshots();
+        let found = find_rescue_snapshots(&directories(&server.root));
         assert_eq!(found, [RescueSnapshot { zxid: LAST, path: expected }], "{case}");
         let restarted = tempfile::tempdir().unwrap();
         found[0].give_up(&open(&restarted)).unwrap();
-        assert_eq!(server.store().rescue_snapshots(), [], "{case}");
+        assert_eq!(find_rescue_snapshots(&directories(&server.root)), [], "{case}");
     }
 }
 

@@ -11,9 +11,7 @@ use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::txn_log::directory::LogDirectory;
-use oxkeeper_store::{
-    Directories, Disk as _, LogOptions, OpenOptions, StartupFindings, Store, TxnLog,
-};
+use oxkeeper_store::{Directories, Disk as _, LogOptions, OpenOptions, Store, TxnLog};
 use std::error::Error;
 use std::io::Write as _;
 use std::path::Path;
@@ -45,20 +43,19 @@ fn open(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
 /// Starts a standalone server.
 fn start(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
     let store = open(disk, at)?;
-    store.epochs().load_standalone(store.startup_findings(), store.log_summary())?;
+    common::start_alone(&store)?;
     Ok(store)
 }
 
 /// Returns the last zxid of a start on a copy of the disk, or its refusal.
 fn last(disk: &SimDisk, at: &Directories) -> Result<i64, String> {
     start(&disk.fork(), at)
-        .map(|store| store.startup_findings().last.0)
+        .map(|store| store.log_summary().last.zxid.0)
         .map_err(|error| error.to_string())
 }
 
 fn standing(store: &Store) -> Outcome<Standing> {
-    let found = StartupFindings { server: Some(1), ..store.startup_findings() };
-    Ok(store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid))?.standing)
+    Ok(common::start_as(&store, Some(1))?.state().standing())
 }
 
 fn write(store: &Store, zxids: impl Iterator<Item = i64>, force_sync: bool) -> Outcome<TxnLog> {
@@ -226,7 +223,7 @@ fn data_and_log_directories_may_be_moved_merged_and_split() {
 
     move_files(&disk, "/new/data/version-2", "log.", LOGS);
     let divided = directories_at("/new/data", "/logs");
-    assert_eq!(start(&disk, &divided).unwrap().startup_findings().last, Zxid(30));
+    assert_eq!(start(&disk, &divided).unwrap().log_summary().last.zxid, Zxid(30));
     move_files(&disk, LOGS, "", "/away");
     assert_refused(last(&disk, &divided), &["log.15"]);
 }
@@ -310,7 +307,7 @@ fn a_missing_logdir_file_is_created_at_startup() {
         LogDirectory::new(&shared(&unmounted), &default_directories()).check().unwrap().is_some()
     );
 
-    assert_eq!(start(&disk, &default_directories()).unwrap().startup_findings().last, Zxid(10));
+    assert_eq!(start(&disk, &default_directories()).unwrap().log_summary().last.zxid, Zxid(10));
     let record = LogDirectory::new(&shared(&disk), &default_directories()).record();
     assert!(matches!(record, Stored::Valid(_)));
 }
@@ -364,7 +361,7 @@ fn a_member_without_its_logs_cannot_vote_until_it_gets_a_snapshot() {
     };
     at_each_crash(&disk, catch_up, |disk, is_finished| {
         let store = open(disk, &default_directories()).unwrap();
-        let has_caught_up = store.startup_findings().last == Zxid(30);
+        let has_caught_up = store.log_summary().last.zxid == Zxid(30);
         assert!(has_caught_up || !is_finished);
         let expected = if has_caught_up { Standing::Whole } else { Standing::Gap };
         assert_eq!(standing(&store).unwrap(), expected);

@@ -1,6 +1,6 @@
 //! An unreachable network file system leaves the state of the files unknown.
 
-use crate::common::{directories, log_each, open, shared, start, write_snapshot};
+use crate::common::{directories, log_each, open, shared, start, start_alone, write_snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::DirectoryWarning;
 use oxkeeper_store::disk::sim::SimDisk;
@@ -16,7 +16,7 @@ const OUTAGES: [Errno; 4] = [Errno::HOSTDOWN, Errno::TIMEDOUT, Errno::NOTCONN, E
 fn running() -> (SimDisk, Store) {
     let disk = SimDisk::new();
     let (store, mut log) = start(&disk, true);
-    store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+    start_alone(&store).unwrap();
     log_each(&mut log, 1..=100, 1000);
     (disk, store)
 }

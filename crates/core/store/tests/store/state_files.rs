@@ -4,8 +4,11 @@ use crate::common::{self, payload, write_snapshot};
 use oxkeeper_proto::{EpochStarts, Milestone, MismatchRange, Standing, Zxid};
 use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::names::{self, CLEAN_MARKER, Compression, EPOCH_RECORD, LOG_DIRECTORY};
+use oxkeeper_store::recovery::diagnosis::{Diagnosis, ForeignData::CorruptStateFile};
+use oxkeeper_store::recovery::evidence::Evidence;
 use oxkeeper_store::recovery::read_opaque_body;
-use oxkeeper_store::{Directories, Epochs, OpenOptions, RealDisk, Store, mark_as_new_member};
+use oxkeeper_store::recovery::verdict::MemberVerdict;
+use oxkeeper_store::{Directories, OpenOptions, RealDisk, Role, Store, mark_as_new_member};
 use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
@@ -45,27 +48,27 @@ impl Files {
     }
 
     fn open(&self, is_member: bool) -> Outcome<Store> {
-        let options = OpenOptions { is_member, ..OpenOptions::default() };
+        let role = if is_member { Role::VOTER } else { Role::Standalone };
+        let options = OpenOptions { role, ..OpenOptions::default() };
         let disk = RealDisk::shared();
         Ok(Store::open_with_reader(&disk, &self.directories(), &options, read_opaque_body)?.store)
     }
 
-    fn start_member(&self) -> Outcome<(Store, Epochs)> {
+    fn start_member(&self) -> Outcome<(Store, MemberVerdict)> {
         let store = self.open(true)?;
-        let found = store.startup_findings();
-        let epochs = store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid))?;
+        let epochs = common::start_as(&store, None)?;
         store.data_directories().remember_state_files(true);
         Ok((store, epochs))
     }
 
     fn start_standalone(&self) -> Outcome<Store> {
         let store = self.open(false)?;
-        store.epochs().load_standalone(store.startup_findings(), store.log_summary())?;
+        common::start_alone(&store)?;
         Ok(store)
     }
 
     fn standing(&self) -> Standing {
-        self.start_member().unwrap().1.standing
+        self.start_member().unwrap().1.state().standing()
     }
 
     fn record(&self) -> EpochRecord {
@@ -125,8 +128,11 @@ fn a_member_with_a_corrupt_epoch_record_is_new_until_it_has_synchronised() {
         corrupt(&files);
 
         let (_, epochs) = files.start_member().unwrap();
-        assert_eq!((epochs.standing, epochs.accepted, epochs.current), (Standing::New, 2, 1));
-        assert!(epochs.evidence.unwrap().to_string().contains(EPOCH_RECORD));
+        assert_eq!(
+            (epochs.state().standing(), epochs.record().accepted, epochs.record().current),
+            (Standing::New, 2, 1)
+        );
+        assert_eq!(epochs.diagnosis(), Diagnosis::Foreign(CorruptStateFile(EPOCH_RECORD)));
         assert_eq!(files.standing(), Standing::New, "after a second start");
 
         files.start_member().unwrap().0.epochs().set_current(2).unwrap();
@@ -141,7 +147,7 @@ fn a_promise_does_not_turn_a_corrupt_epoch_record_into_a_full_vote() {
     files.move_away(&names::log_name(LAST));
 
     let (store, epochs) = files.start_member().unwrap();
-    assert_eq!(epochs.standing, Standing::Gap);
+    assert_eq!(epochs.state().standing(), Standing::Gap);
     store.epochs().set_accepted(3, false).unwrap();
     drop(store);
 
@@ -186,7 +192,7 @@ fn a_file_that_steers_no_vote_stops_no_start() {
         for name in [EPOCH_RECORD, LOG_DIRECTORY] {
             let files = Files::new();
             damage(&files, name);
-            assert_eq!(files.start_standalone().unwrap().startup_findings().last, LAST);
+            assert_eq!(files.start_standalone().unwrap().log_summary().last.zxid, LAST);
         }
     }
 }
@@ -229,9 +235,7 @@ fn a_running_member_keeps_the_content_of_a_record_that_becomes_corrupt() {
 /// Returns the recorded mismatch, and the first zxid at which one may be unrecorded.
 fn known_mismatches(files: &Files) -> (Option<MismatchRange>, Option<Zxid>) {
     let store = files.open(true).unwrap();
-    let mark_at = |zxid| store.mark_at(zxid);
-    let (epochs, logged) = (store.epochs(), store.log_summary());
-    (epochs.recorded_mismatch(logged, mark_at), epochs.unrecorded_from(logged, mark_at))
+    (store.evidence().recorded_mismatch(), store.evidence().unrecorded_from())
 }
 
 #[test]
@@ -261,7 +265,11 @@ fn a_recorded_mismatch_outlasts_restarts_but_not_a_run_of_zookeeper() {
 #[test]
 fn a_stale_last_committed_zxid_excuses_no_mismatch() {
     let files = Files::new();
-    files.start_member().unwrap().0.epochs().mark_last_committed_stale().unwrap();
+    let store = files.open(true).unwrap();
+    let evidence = Evidence { force_sync: false, ..store.reread_evidence() };
+    common::start_on(&store, None, evidence, store.overrides()).unwrap();
+    drop(store);
+
     files.start_member().unwrap();
     assert_eq!(known_mismatches(&files), (None, None));
 }

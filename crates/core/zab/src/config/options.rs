@@ -187,11 +187,3 @@ pub struct DurableState {
     /// The wall-clock time minus the time on the clock of [`crate::Peer::handle`], milliseconds.
     pub wall_offset_ms: i64,
 }
-
-impl DurableState {
-    /// Handles a digest mismatch after recovery: the server may not vote, and requests a snapshot.
-    pub fn mark_diverged(&mut self) {
-        self.has_diverged = true;
-        self.standing = Standing::Gap;
-    }
-}

@@ -3,7 +3,6 @@
 use super::{Peer, State};
 use crate::config::Config;
 use crate::config::quorum::Sid;
-use crate::election::exclusions::RESTORED_EPOCH;
 use crate::election::{Candidate, Election, ElectionOutput};
 use crate::interface::input::{Input, LearnerPort};
 use crate::interface::output::{Output, PeerStep};
@@ -13,7 +12,7 @@ use crate::role::leading::Leading;
 use crate::wire::notification::{Notification, Suspicion};
 use crate::wire::vote::PeerState;
 use log::{info, warn};
-use oxkeeper_proto::{Standing, mutant};
+use oxkeeper_proto::{DataState, OwnVote, Standing, Zxid, mutant};
 
 impl Peer {
     /// Begins an election.
@@ -31,18 +30,20 @@ impl Peer {
         self.shared.diagnostics.joining_servers.clear();
         self.looking_since_ms.get_or_insert(now_ms);
 
-        // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
-        // contain. With its vote, a quorum could elect a leader that lacks them.
-        let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
-
-        // `restored-votes-lowest`: the epoch of a backup must not outrank the members of the
-        // ensemble.
         if !self.shared.is_restored() {
             election.exclusions.set_restored(None);
         }
-        let votes_lowest = election.exclusions.is_restored() && !mutant!(RestoredOutranksMembers);
-        let epoch = if votes_lowest { RESTORED_EPOCH } else { self.shared.epochs.current() };
-        let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch, has_gap };
+        let state = match self.shared.standing {
+            Standing::Gap if !mutant!(GapVotes) => DataState::Gap,
+            _ if election.exclusions.is_restored() && !mutant!(RestoredOutranksMembers) => {
+                DataState::Restored
+            }
+            Standing::New => DataState::New,
+            Standing::Whole | Standing::Gap => DataState::Whole,
+        };
+        let vote = state.vote(self.shared.epochs.current(), self.shared.history.last_logged());
+        let has_gap = state == DataState::Gap;
+        let candidate = Candidate { zxid: vote.zxid.0, epoch: vote.epoch, has_gap };
 
         election.bootstrap_rule = self.shared.bootstrap_rule();
         let successor = self.next_leader.successor;
@@ -52,6 +53,12 @@ impl Peer {
         } else {
             election.start(now_ms, candidate)
         }
+    }
+
+    /// Returns the vote with which a member has entered its last election.
+    pub fn own_vote(&self) -> Option<OwnVote> {
+        let Candidate { zxid, epoch, .. } = self.election.as_ref()?.candidate();
+        Some(OwnVote { epoch, zxid: Zxid(zxid) })
     }
 
     /// Handles an input for the election, which gets votes and connection changes in every role.

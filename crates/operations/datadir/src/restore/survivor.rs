@@ -1,16 +1,14 @@
-//! Reads what the epoch files of a former member say about its data, so that an operator can choose
-//! among the survivors of an ensemble.
+//! Reads what the epoch files of a former member say about its data.
 
-use super::state_directory;
-use oxkeeper_proto::{Standing, Zxid};
+use super::{server_directories, state_directory};
 use oxkeeper_store::format::epoch_record::{EpochRecord, parse_epoch};
-use oxkeeper_store::recovery::standing::{EpochNumbers, classify};
 use oxkeeper_store::store::restore::read_if_valid;
-use oxkeeper_store::{Directories, RealDisk, StartupFindings, names};
+use oxkeeper_store::{Directories, RealDisk, names};
 
-/// The epoch files of a member.
+/// The data directory of a member.
 pub struct Survivor {
-    epochs: EpochNumbers,
+    /// Its `dataDir` and `dataLogDir`.
+    pub directories: Directories,
     record: Option<EpochRecord>,
 }
 
@@ -20,13 +18,10 @@ impl Survivor {
         let disk = RealDisk::shared();
         let directory = state_directory(from);
         let read_epoch = |name| read_if_valid(&disk, &directory.join(name), parse_epoch);
-        let epochs = EpochNumbers {
-            accepted: read_epoch(names::ACCEPTED_EPOCH),
-            current: read_epoch(names::CURRENT_EPOCH),
-        };
+        read_epoch(names::ACCEPTED_EPOCH).or(read_epoch(names::CURRENT_EPOCH))?;
 
         let record = read_if_valid(&disk, &directory.join(names::EPOCH_RECORD), EpochRecord::parse);
-        epochs.accepted.or(epochs.current).map(|_| Self { epochs, record })
+        Some(Self { directories: server_directories(from), record })
     }
 
     /// Returns whether only ZooKeeper has written the epoch files.
@@ -42,20 +37,5 @@ impl Survivor {
              because its log has the leader's digests. To restore its data, use --ignore-digests",
             mismatch.first
         ))
-    }
-
-    /// Describes the vote of the member, whose history ends with `last`.
-    pub fn describe_vote(&self, last: Zxid) -> String {
-        let found = StartupFindings { last, ..StartupFindings::default() };
-        let verdict = classify(self.epochs, self.record.as_ref(), &found);
-        let (epoch, caveat) = match verdict.standing {
-            Standing::Whole => (verdict.current, ""),
-            Standing::New => (0, " It has not been part of an ensemble with this data."),
-            Standing::Gap => (0, " It has lost transactions, and has no vote."),
-        };
-        format!(
-            "Vote of this member: epoch {epoch}, zxid {last}.{caveat} An election prefers the \
-             highest epoch, and then the highest zxid"
-        )
     }
 }

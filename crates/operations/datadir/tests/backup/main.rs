@@ -15,6 +15,7 @@ use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_store::names::{self, Compression};
+use oxkeeper_store::recovery::verdict::{Verdict, judge};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
 use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use oxkeeper_store::{Directories, LogOptions, OpenOptions, RealDisk, Store, TxnLog};
@@ -68,11 +69,9 @@ impl Server {
             tree.apply(&LoggedTxn::read(record.payload).unwrap(), &mut NoopSink);
         }
         tree.set_last_zxid(opened.last_zxid);
-        opened
-            .store
-            .epochs()
-            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
-            .unwrap();
+        let verdict = judge(opened.store.evidence(), None, opened.store.overrides());
+        let Ok(Verdict::Standalone(verdict)) = verdict else { panic!("{verdict:?}") };
+        opened.store.record_standalone(&verdict).unwrap();
         let options = LogOptions { pre_alloc_bytes: 0, reserve_bytes: 0, ..LogOptions::default() };
         let mut server = Self {
             log: opened.store.txn_log(options).unwrap(),

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::server_parts;
-use oxkeeper_store::{OpenOptions, mark_as_new_member};
+use oxkeeper_store::mark_as_new_member;
 
 /// How long servers that must wait are watched.
 const WATCH_MS: u64 = 20_000;
@@ -78,7 +78,7 @@ impl Scaling {
     /// Leaves what `oxkeeper restore` does, in the old directory or in a new one.
     fn restore(&mut self, host: usize, backup: &SimDisk, bump: u32) {
         let open = |disk: SimDisk| {
-            server_parts::open(&(Arc::new(disk) as DiskRef), &OpenOptions::default())
+            start::read_history(&(Arc::new(disk) as DiskRef), StartRole::Standalone)
                 .expect("intact")
         };
         let (_, mut tree, _) = open(backup.fork());

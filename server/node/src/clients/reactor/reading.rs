@@ -412,6 +412,7 @@ mod tests {
     use crate::dispatch::services::StartupState;
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_ledger::Started;
     use oxkeeper_monitor::metrics::Metrics;
     use oxkeeper_net::{ConnectionLimits, Queue, Wakeup, mio};
     use oxkeeper_proto::clickhouse::Features;
@@ -453,7 +454,9 @@ mod tests {
 
         let metrics = Metrics::new();
         let now = clock::now();
-        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else {
+        let Ok(Recovered { started: Started { store, tree, .. }, .. }) =
+            recover(&config, &metrics, now)
+        else {
             panic!("an empty directory opens")
         };
 

@@ -9,13 +9,14 @@
 //! A power cut before step 3 ends may keep either of the last two renames, both or none. Each
 //! outcome looks as if ZooKeeper had accepted the epoch here, and every release starts on that.
 
-use super::{ACCEPTED, CURRENT, CURRENT_TEMPORARY, EpochError, EpochFiles};
+use super::{ACCEPTED, CURRENT, CURRENT_TEMPORARY, EpochFiles};
 use crate::disk::atomic_file::{
     next_version_path, temporary_path, write_atomically, write_durably_together,
 };
 use crate::disk::{OpenMode, Stored, is_no_space, read_full};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::EPOCH_RECORD;
+use crate::recovery::Refusal;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -140,7 +141,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn announced(&self) -> Result<Option<i64>, EpochError> {
+    pub fn announced(&self) -> Result<Option<i64>, Refusal> {
         self.read(CURRENT_TEMPORARY)
     }
 

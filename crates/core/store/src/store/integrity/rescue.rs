@@ -4,6 +4,7 @@
 use crate::disk::atomic_file::write_atomically;
 use crate::disk::{Directories, DiskRef, RealDisk, Stored};
 use crate::names::{self, Compression};
+use crate::recovery::evidence::RescueSnapshot;
 use crate::snapshot::{SnapshotFile, SnapshotWriter};
 use crate::store::Store;
 use oxkeeper_kernel::files::with_suffix;
@@ -60,20 +61,6 @@ impl Store {
         }
         Ok(path)
     }
-
-    /// See [`find_rescue_snapshots`].
-    pub fn rescue_snapshots(&self) -> Vec<RescueSnapshot> {
-        find_rescue_snapshots(&self.directories)
-    }
-}
-
-/// A snapshot that [`Store::rescue`] has saved.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RescueSnapshot {
-    /// The last transaction in it.
-    pub zxid: Zxid,
-    /// Where it is.
-    pub path: PathBuf,
 }
 
 impl RescueSnapshot {

@@ -8,10 +8,10 @@
 use crate::interface::waiting::Obstacle;
 use crate::wire::packet::epoch_of;
 use crate::wire::vote::{PeerState, Vote};
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{DataState, Zxid};
 
 /// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
-pub(crate) const RESTORED_EPOCH: i64 = 0;
+pub(crate) const RESTORED_EPOCH: i64 = DataState::RESTORED_EPOCH;
 
 #[derive(Debug)]
 pub(super) struct RestoreGuard {
