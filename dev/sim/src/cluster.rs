@@ -31,6 +31,7 @@ mod short_faults;
 mod slow_links;
 mod stuck_requests;
 mod stuck_runs;
+mod verdicts;
 
 pub use self::quiet_phase::Experiment;
 pub use self::report::{ClusterReport, Counter};
@@ -366,8 +367,8 @@ pub struct Cluster {
     read_checker: ReadYourWritesChecker,
     /// The number of roles that members have begun.
     role_count: u64,
-    /// Whether only one member has a history, until there is a first leader.
-    is_growing: bool,
+    /// The ensemble began with one former member, and the others had lost their disks.
+    has_survivor: bool,
     /// The members began with a backup beside their old epoch files.
     is_restored: bool,
     /// A reconfiguration that a client is to ask for.
@@ -413,7 +414,11 @@ impl Cluster {
         }
 
         if self.heal() {
+            self.check_lone_start();
             self.run_quiet_phase();
+        }
+        for host in 0..self.hosts.len() {
+            self.check_possible_loss(host);
         }
 
         self.report[Counter::SimulatedMs] = (self.now.mono_ms - start_ms) as usize;

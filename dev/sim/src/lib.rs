@@ -18,7 +18,7 @@
 //! | area | simulated cases |
 //! |---|---|
 //! | ensembles | 3 or 5 voters, 2 with an oracle, observers, observer masters, weights, read-only mode, local sessions |
-//! | initial state | empty, one server that grows, a backup restored on old or new machines |
+//! | initial state | empty, with or without each override; one server that grows or has survived; ZooKeeper's files; a backup restored on old or new machines; emptied members with `initialize` |
 //! | power loss | between any two disk operations, or targeted; unsynced data kept, lost or torn at 512 bytes |
 //! | disks | write and fsync errors, slow or full disks, corruption, separate log disks |
 //! | files | wiped, outdated or foreign directories; files deleted at run time, and power loss during their repair |
@@ -54,6 +54,8 @@
 //! - Every disconnect has a permitted reason (`dev/sim/src/cluster/disconnects.rs`).
 //! - Reads, watches, ephemerals, containers and TTL znodes match a simple reference model
 //!   (`dev/sim/src/model.rs`).
+//! - The tools see what a start would, and a former member does not start alone without an override
+//!   (`dev/sim/src/cluster/verdicts.rs`).
 //! - Every exit and failed start names a fault that was injected on that server
 //!   (`dev/sim/src/cluster/exits.rs`).
 //! - All servers converge once the faults are repaired, unless no quorum can elect a leader

@@ -81,6 +81,10 @@ pub(crate) struct MemberOptions {
     pub expects_mismatches: bool,
     /// This one differs between members, too.
     pub release: Release,
+    /// `db.autocreate`, which differs between members too.
+    pub autocreate: Option<bool>,
+    /// `oxkeeper.bootstrapTimeoutMs`.
+    pub bootstrap_timeout_ms: Option<u64>,
 }
 
 impl MemberOptions {
@@ -107,6 +111,7 @@ impl MemberOptions {
             reconfig_enabled: self.reconfig_enabled,
             standalone_enabled: !self.auto_reconfig,
             observer_masters: self.observer_masters,
+            bootstrap_timeout_ms: self.bootstrap_timeout_ms,
             ..PeerOptions::new(sid)
         }
     }
@@ -229,8 +234,7 @@ pub(crate) struct Member {
 impl Member {
     /// Starts a member like the server, in the ensemble that its configuration files name.
     ///
-    /// `autocreate` is the option `db.autocreate`, and `handoff` is what the process before a reload
-    /// has left.
+    /// `handoff` is what the process before a reload has left.
     ///
     /// # Errors
     /// What ends the server.
@@ -240,14 +244,13 @@ impl Member {
         options: &MemberOptions,
         now: Now,
         seed: u64,
-        autocreate: Option<bool>,
         handoff: Option<&State>,
     ) -> Result<(Self, Recovery), ExitReason> {
         let (mut files, known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
         let config = known.active.clone();
         let membership = Membership { me: sid, known, reconfig_enabled: options.reconfig_enabled };
         let mut start_options = start::options(disk, membership.role(), now.wall_ms);
-        start_options.open.autocreate_database = autocreate;
+        start_options.open.autocreate_database = options.autocreate;
         start_options.membership = Some(membership.clone());
         start_options.applied = handoff.and_then(State::applied);
 
@@ -749,10 +752,10 @@ impl Member {
         }
 
         let lost_log = store.lost_log().unwrap_or_default();
-        store
-            .epochs()
-            .record_committed(Some(self.core.peer().me().0), committed, &begins, lost_log)
-            .is_ok()
+        let epochs = store.epochs();
+        let peer = self.core.peer();
+        let record = || epochs.record_committed(Some(peer.me().0), committed, &begins, lost_log);
+        epochs.record_other_quorum(peer.had_other_quorum(), record).is_ok()
     }
 
     /// Removes old snapshots and logs.

@@ -123,6 +123,13 @@ impl Process {
         &self.tree
     }
 
+    /// Records the last committed transaction, and returns its zxid unless the disk fails.
+    pub(crate) fn record_last_commit(&self) -> Option<Zxid> {
+        let (committed, begins) = self.core.peer().milestones_to_persist()?;
+        let epochs = self.store.lock().expect("one thread").epochs();
+        epochs.record_committed(None, committed, &begins, None).ok().map(|()| committed.zxid)
+    }
+
     /// Whether writes are refused for lack of space.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.core.is_disk_full()

@@ -1,6 +1,8 @@
 //! Simulates a standalone server under client load, disk faults and power cuts, all determined by
 //! one seed.
 
+mod repairs;
+
 use crate::client::{Client, ClientEvent, ConnectionState};
 use crate::model::ClickHouseCounts;
 use crate::observations::Observations;
@@ -194,8 +196,14 @@ impl Standalone {
             "seed {}: healed and yet no progress",
             self.seed
         );
+        let committed = self.process.as_ref().and_then(Process::record_last_commit);
         self.stop_server(None);
-        self.start();
+        if !self.start() {
+            return;
+        }
+
+        repairs::check_lost_logs(&self.disk, committed.unwrap_or_default(), &mut self.random);
+        repairs::check_restore(&self.disk, &mut self.random);
     }
 
     fn draw_faults(&mut self) {
@@ -333,6 +341,7 @@ impl Standalone {
                 Ok(())
             }
             98 => {
+                process.record_last_commit();
                 process.purge();
                 Ok(())
             }

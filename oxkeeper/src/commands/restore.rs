@@ -194,6 +194,10 @@ fn write_restored(
         );
     }
 
+    say!(
+        "If this undoes writes, restart all clients once the servers run: their caches keep the \
+         undone values"
+    );
     say!("Fingerprint: {described}");
     if members.is_none_or(Members::has_others) {
         let own = arguments_without(&["--to-zxid", "--to-time", "--expect"]);

@@ -52,6 +52,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let key_record = core.peer().session_key();
     let is_rollback_prepared = core.peer().is_rollback_prepared();
     let undone_restore = observations.replacements.undone_restore(core.peer());
+    let possible_loss = core.peer().possible_loss();
     let has_too_few_with_data = core.peer().has_too_few_with_data(now.mono_ms);
     drop(core);
 
@@ -102,6 +103,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
         is_mismatch_recorded: observations.replacements.mismatch().is_some_and(|it| it.is_recorded),
         replaced_data: observations.replacements.last(),
         undone_restore,
+        possible_loss,
         has_too_few_with_data,
         connection_limits: observations
             .refused_connections

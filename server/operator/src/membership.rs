@@ -103,7 +103,9 @@ impl Membership {
 
 /// Returns the signalled number of voters, and what the server waits for.
 pub(crate) fn report(dispatcher: &Dispatcher) -> (Option<usize>, Option<Wait>) {
-    let Some(state) = &dispatcher.services.membership else { return (None, None) };
+    let Some(state) = &dispatcher.services.membership else {
+        return (None, dispatcher.core().peer().bootstrap_wait());
+    };
     let view = dispatcher.core().peer().membership_view();
     let state = unpoisoned(state.lock());
     (state.wanted_size(), state.wait(&view))

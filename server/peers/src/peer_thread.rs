@@ -384,7 +384,6 @@ impl Peers {
         links.set_standing(standing);
         let received = links.take_received();
         let changes = links.take_changes();
-        let port_changes = links.take_port_changes();
         let failure = links.failure().cloned();
         drop(links);
 
@@ -392,10 +391,6 @@ impl Peers {
         if let Some(path) = &self.ensemble.options.oracle_path {
             let is_needed = is_tick_due || !received.is_empty();
             self.inputs.extend(self.oracle.poll(path, now_ms, is_needed));
-        }
-        // The ports go before the votes, which could otherwise end the election without them.
-        for (peer, is_accepting) in port_changes {
-            self.inputs.push(Input::ElectionPort { peer, is_accepting });
         }
         for (from, message) in received {
             self.inputs.push(Input::Notification { from, message });

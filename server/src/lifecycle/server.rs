@@ -260,7 +260,7 @@ impl Server {
         drop(files);
         threads.join();
 
-        last_committed::record(&dispatcher, None);
+        last_committed::record(&dispatcher);
         check_data_files(&dispatcher, reason)?;
 
         // Install a staged snapshot only if the restore is the reason for stopping. After a

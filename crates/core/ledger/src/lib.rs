@@ -40,7 +40,7 @@ pub use replay::{
 pub use replayed_digests::ReplayedDigests;
 pub use running_tree::trim_interval_bytes;
 pub use start::{
-    Membership, Progress, StandaloneMismatch, StartError, StartOptions, Started, start,
-    start_without_tree,
+    Membership, Progress, StandaloneMismatch, StartError, StartOptions, Started, check_lone_start,
+    start, start_without_tree,
 };
 pub use stream::{SharedTree, SnapshotStream, WaitForCapacity};

@@ -121,6 +121,14 @@ pub(crate) fn write_config_znode(
     }
 }
 
+/// Empties `/zookeeper/config` if it lists an ensemble, for a standalone server. Curator replaces
+/// its connect string with that list, and would write to the ensemble instead.
+pub(crate) fn clear_config_znode(tree: &mut Tree) {
+    if config_in(tree).is_some() {
+        tree.set_config_node("", Zxid::ZERO, 0);
+    }
+}
+
 /// Returns the configuration in a tree. `None` for a new tree, in which the node is empty.
 fn config_in(tree: &Tree) -> Option<Config> {
     let text = tree

@@ -19,8 +19,9 @@ use crate::writer::{ReplayStats, estimate_snapshot_bytes};
 use log::{info, warn};
 use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_store::names;
-use oxkeeper_store::recovery::evidence::ReplayEvidence;
-use oxkeeper_store::recovery::verdict::{MemberVerdict, Verdict, judge};
+use oxkeeper_store::recovery::evidence::{Overrides, ReplayEvidence};
+use oxkeeper_store::recovery::former_member::had_other_quorum;
+use oxkeeper_store::recovery::verdict::{MemberVerdict, Verdict, judge, judge_lone_start};
 use oxkeeper_store::snapshot::SnapshotFormat;
 use oxkeeper_store::{
     Directories, DiskRef, LogHandoff, OpenError, OpenOptions, Opened, Refusal, Store,
@@ -40,6 +41,9 @@ pub struct StartOptions {
     /// The server lists of a member. It is `None` for a standalone server, and for a tool that has
     /// no zoo.cfg.
     pub membership: Option<Membership>,
+    /// Whether the list that applies names this server as its only voter on purpose, so that a
+    /// former member needs no override to serve alone.
+    pub is_alone_on_purpose: bool,
     /// The format of a snapshot that the start writes.
     pub snapshots: SnapshotFormat,
     /// After a reload, the last transaction that the previous process applied. The replay stops
@@ -59,6 +63,7 @@ impl StartOptions {
             open: OpenOptions::default(),
             tree: TreeOptions::default(),
             membership: None,
+            is_alone_on_purpose: false,
             snapshots: SnapshotFormat::default(),
             applied: None,
             logs: LogHandoff::default(),
@@ -134,13 +139,14 @@ pub enum StartError {
 /// Opens the directories, rebuilds the tree, and makes the verdict on the files durable.
 ///
 /// # Errors
-/// The files cannot be read or written, are corrupt, or belong to a running server. Or the server
-/// is standalone, and its data is incomplete.
+/// The files cannot be read or written, are corrupt, or belong to a running server. The server is
+/// standalone, and its data is incomplete. Or a former member would serve alone by accident.
 pub fn start(
     disk: &DiskRef,
     options: &StartOptions,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Started, StartError> {
+    check_lone_start(disk, options)?;
     let StartOptions { directories, tree, logs, .. } = options;
     let open = OpenOptions { is_in_use: options.applied.is_some(), ..options.open };
     let opened = open_after_reload(disk, directories, &open, *tree, logs)?;
@@ -167,6 +173,7 @@ pub fn start(
 /// As [`start`].
 pub fn start_without_tree(disk: &DiskRef, options: &StartOptions) -> Result<(), StartError> {
     debug_assert!(disk.is_dry_run(), "a verdict without digests must not become durable");
+    check_lone_start(disk, options)?;
     let open = OpenOptions { is_in_use: true, ..options.open };
     let Opened { store, .. } =
         Store::open_with_reader(disk, &options.directories, &open, |reader| {
@@ -178,6 +185,18 @@ pub fn start_without_tree(disk: &DiskRef, options: &StartOptions) -> Result<(), 
         Verdict::Standalone(verdict) => store.record_standalone(&verdict)?,
     }
     Ok(())
+}
+
+/// Does the first step of [`start`], which changes no file.
+///
+/// # Errors
+/// A former member would serve alone by accident.
+pub fn check_lone_start(disk: &DiskRef, options: &StartOptions) -> Result<(), StartError> {
+    let StartOptions { directories, open, is_alone_on_purpose, .. } = options;
+    if *is_alone_on_purpose || !had_other_quorum(disk, directories) {
+        return Ok(());
+    }
+    Ok(judge_lone_start(open.role, Overrides::read(disk, directories, open)?)?)
 }
 
 /// Builds the tree from the snapshot and the later transactions.

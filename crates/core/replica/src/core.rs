@@ -421,9 +421,6 @@ impl Core {
             Input::ElectionLink { peer, is_up } => {
                 self.zab.handle(now_ms, Zab::ElectionLink { peer, is_up })
             }
-            Input::ElectionPort { peer, is_accepting } => {
-                self.zab.record_election_port(now_ms, peer, is_accepting)
-            }
             Input::LinkUp { link } => self.zab.handle(now_ms, Zab::LinkUp { link }),
             Input::Packet { link, packet } => self.packet(now_ms, link, packet),
             Input::SnapshotReceived { link } => {

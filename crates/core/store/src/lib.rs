@@ -10,12 +10,14 @@
 //! 2. [`mod@format`]: the file formats.
 //! 3. [`txn_log`], [`snapshot`], [`session_log`], [`session_key`], [`restore_marker`] and
 //!    [`stamps`]: reading and writing those files.
-//! 4. [`walk`]: the records and gaps of a history, for startup and all tools.
-//! 5. [`recovery`]: choosing the valid state at startup, and the verdict on it.
-//! 6. [`store`]: the open directories of a running server, with purge, truncation and repair.
+//! 4. [`adoption`]: replacing one history by another.
+//! 5. [`walk`]: the records and gaps of a history, for startup and all tools.
+//! 6. [`recovery`]: choosing the valid state at startup, and the verdict on it.
+//! 7. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
 #![forbid(unsafe_code)]
 
+pub mod adoption;
 pub mod disk;
 pub mod format;
 pub mod names;
@@ -32,6 +34,6 @@ pub mod walk;
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
 pub use recovery::epochs::{EpochFiles, mark_as_new_member};
-pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions, Refusal, Role};
+pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions, Refusal, Role, Seat};
 pub use store::{Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};

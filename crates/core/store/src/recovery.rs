@@ -11,6 +11,7 @@
 pub mod diagnosis;
 pub mod epochs;
 pub mod evidence;
+pub mod former_member;
 mod handoff;
 mod history;
 #[cfg(feature = "sim")]
@@ -32,7 +33,6 @@ pub use history::{History, LogSegment, Tail, validate_logs};
 #[cfg(feature = "sim")]
 pub use in_memory::recover;
 pub(crate) use location::DataLocation;
-pub use log_replacement::check_log_copies;
 pub use log_summary::LogSummary;
 pub use lost_state_files::{check_state_files, unreadable_error};
 pub use replay::{Records, Replay};
@@ -145,14 +145,25 @@ pub enum Role {
     Member {
         /// `myid`; `None` for a tool that has no zoo.cfg.
         id: Option<i64>,
-        /// Whether it is a voter with other voters, which can decide whether its tree is right.
-        is_among_voters: bool,
+        /// Who else votes.
+        seat: Seat,
     },
+}
+
+/// A member's place in its server list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Seat {
+    /// It is a voter with other voters, which can decide whether its tree is right.
+    AmongVoters,
+    /// It is its own only voter.
+    OnlyVoter,
+    /// It is an observer, or is not listed.
+    NoVoter,
 }
 
 impl Role {
     /// A voter of an ensemble whose configuration is unknown.
-    pub const VOTER: Self = Self::Member { id: None, is_among_voters: true };
+    pub const VOTER: Self = Self::Member { id: None, seat: Seat::AmongVoters };
 
     /// Returns whether the server has an ensemble.
     pub fn is_member(self) -> bool {
@@ -160,7 +171,12 @@ impl Role {
     }
 
     fn is_among_voters(self) -> bool {
-        matches!(self, Self::Member { is_among_voters: true, .. })
+        matches!(self, Self::Member { seat: Seat::AmongVoters, .. })
+    }
+
+    /// Returns whether the server commits without any other.
+    fn is_alone(self) -> bool {
+        matches!(self, Self::Standalone | Self::Member { seat: Seat::OnlyVoter, .. })
     }
 
     fn id(self) -> Option<i64> {

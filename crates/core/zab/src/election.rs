@@ -59,7 +59,7 @@ use crate::wire::notification::Notification;
 use crate::wire::vote::{PeerState, Vote};
 use bytes::Bytes;
 use log::info;
-use records::{Presence, VoterRecords};
+use records::VoterRecords;
 use std::collections::{BTreeSet, VecDeque};
 
 pub(crate) use summary::VoterSummary;
@@ -179,8 +179,8 @@ pub struct Election {
     designated: Option<Sid>,
     /// The votes that a new ensemble needs (`no-second-ensemble`).
     pub(crate) bootstrap_rule: Option<BootstrapRule>,
-    /// Whether no empty candidate may win (`unheard-voter-is-awaited`).
-    has_unheard_voter: bool,
+    /// The voters that must all support an empty candidate (`founded-by-all-voters`).
+    pub(crate) awaited_voters: Vec<Sid>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
     /// Whether notifications carry the original vote's epoch, for servers that join later and may
@@ -236,7 +236,7 @@ impl Election {
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
             bootstrap_rule: None,
-            has_unheard_voter: false,
+            awaited_voters: Vec::new(),
             auto_reconfig: false,
             shares_original_vote: false,
             original_decision: None,
@@ -282,26 +282,6 @@ impl Election {
         self.decide_early();
     }
 
-    /// Sets whether a voter accepts connections but is not heard. An empty candidate then does not
-    /// win. Its followers would withhold their promises anyway, but would accept a higher epoch in
-    /// each attempt, which could keep them out of an existing ensemble.
-    pub(crate) fn set_unheard_voter(&mut self, now_ms: u64, has_unheard_voter: bool) {
-        let had_unheard_voter = std::mem::replace(&mut self.has_unheard_voter, has_unheard_voter);
-        if had_unheard_voter == has_unheard_voter || !self.proposal.is_for_empty_server() {
-            return;
-        }
-
-        match self.phase {
-            Phase::Finalizing { .. } if has_unheard_voter => self.phase = Phase::Voting,
-            // A quorum is checked only when a vote arrives, and the next may be a minute away.
-            Phase::Voting if !has_unheard_voter => {
-                self.notify_all();
-                self.drain(now_ms);
-            }
-            _ => {}
-        }
-    }
-
     /// Returns the state with which this server stands for election.
     pub(crate) fn candidate(&self) -> Candidate {
         self.candidate
@@ -310,14 +290,6 @@ impl Election {
     /// Returns whether the connection with a server has ended.
     pub(crate) fn is_disconnected(&self, sid: Sid) -> bool {
         self.disconnected.contains(&sid)
-    }
-
-    /// Returns whether a voter has taken part in this election, and is still connected.
-    pub(crate) fn is_present(&self, sid: Sid) -> bool {
-        let record = self.records.get(sid);
-        let has_voted = record.counted.is_some() || record.decided.is_some();
-        let is_looking = record.presence == Presence::Looking;
-        sid == self.me || ((has_voted || is_looking) && !self.is_disconnected(sid))
     }
 
     /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With

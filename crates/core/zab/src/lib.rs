@@ -68,6 +68,7 @@ pub use interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 pub use lease::state::Leases;
 pub use peer::{Peer, ServingState, Tail};
 pub use role::learner::catch_up::{SyncPlan, committed_packets, plan_from_log};
+pub use role::lost_disks::PossibleLoss;
 pub use role::old_learners::SyncFailures;
 pub use timers::stall_threshold_ms;
 pub use wire::blocks::BumpAllocator;

@@ -18,14 +18,12 @@ mod split_brain;
 mod status;
 #[cfg(test)]
 mod tests;
-mod unheard_voters;
 mod view;
 mod wait;
 
 pub use crate::timers::STOP_TIMEOUT_MS;
 pub(crate) use bootstrap_rule::{Bootstrap, BootstrapRule};
 pub use status::{Answer, Answers, Status};
-pub(crate) use unheard_voters::UnheardVoters;
 pub use view::View;
 pub use wait::Wait;
 

@@ -18,7 +18,6 @@ mod reload;
 mod role_end;
 mod session_key;
 mod status;
-mod unheard_voters;
 mod voting;
 mod waiting;
 
@@ -34,7 +33,7 @@ use crate::history::{History, HistoryEnd};
 use crate::interface::input::{AfterTransfer, Input};
 use crate::interface::output::{DiskStep, Output, PeerStep};
 use crate::interface::role_end::{ElectionCause, NextLeader, RoleEnd};
-use crate::membership::{Bootstrap, UnheardVoters};
+use crate::membership::Bootstrap;
 use crate::role::following::Following;
 use crate::role::leading::Leading;
 use crate::role::master_selector::ObserverMasterSelector;
@@ -88,7 +87,6 @@ pub struct Peer {
     /// An epoch that a voter has accepted without the knowledge of the last quorum. If this server
     /// leads again, it chooses a higher epoch, so that this voter can join.
     epoch_floor: i64,
-    unheard_voters: UnheardVoters,
     detector: FailureDetector,
     fsyncs: RecentFsyncs,
     isolation: Isolation,
@@ -175,7 +173,6 @@ impl Peer {
 
     fn new(shared: Shared, election: Option<Election>, state: State) -> Self {
         Self {
-            unheard_voters: UnheardVoters::default(),
             detector: FailureDetector::new(shared.me()),
             fsyncs: RecentFsyncs::default(),
             isolation: Isolation::new(shared.options.sync_limit_ms()),
@@ -237,7 +234,6 @@ impl Peer {
         if is_tick {
             self.check_leader_liveness(now_ms);
             self.check_bootstrap(now_ms);
-            self.log_unheard_voters(now_ms);
         }
         self.after_role_change(now_ms);
         if is_tick {
@@ -393,7 +389,7 @@ impl Peer {
         } else if let State::Looking = self.state
             && let Some(election) = &mut self.election
         {
-            election.bootstrap_rule = self.shared.bootstrap_rule();
+            self.shared.pass_bootstrap_rules(election);
             election.tick(now_ms);
         }
     }

@@ -6,6 +6,7 @@ mod dispute;
 pub(crate) mod following;
 pub(crate) mod leading;
 pub(crate) mod learner;
+pub(crate) mod lost_disks;
 pub(crate) mod master_selector;
 pub(crate) mod observer_master;
 pub(crate) mod old_learners;

@@ -223,6 +223,10 @@ impl Loader {
             (members, ..) => members,
         };
         self.check_membership_options();
+        let is_alone_on_purpose = members
+            .as_ref()
+            .zip(data_dir.as_deref())
+            .is_some_and(|(members, data_dir)| self.is_alone_on_purpose(members, my_id, data_dir));
 
         // Under `oxkeeper.autoReconfig`, a version other than 0 shows that the members come from
         // the record of an existing ensemble. Such a server stays a member even if it is the only
@@ -296,6 +300,7 @@ impl Loader {
             config_file,
             initial_config,
             my_id,
+            is_alone_on_purpose,
             data_log_dir: self.get(rows::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
             data_dir,
             properties: EffectiveProperties(std::mem::take(&mut self.properties)),

@@ -239,7 +239,7 @@ impl ServerConfig {
             last_counter: u32::MAX - options.unused_zxid_counters,
             reconfig_enabled: self.reconfig_enabled,
             listed_voters: ensemble.static_config.as_ref().map(|listed| listed.voters().collect()),
-            bootstrap_timeout_ms: options.bootstrap_timeout_ms,
+            bootstrap_timeout_ms: options.bootstrap_timeout_ms.and_then(|ms| ms.try_into().ok()),
             has_ensemble_size_file: options.size_file.is_some(),
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,

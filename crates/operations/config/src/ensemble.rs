@@ -118,8 +118,8 @@ pub struct MemberOptions {
     /// The lower 32 bits of testingonly.initialZxid, an option for testing the rollover of the zxid
     /// counter. The counter of each epoch runs out this many transactions early.
     pub unused_zxid_counters: u32,
-    /// oxkeeper.bootstrapTimeoutMs; `None` for no limit.
-    pub bootstrap_timeout_ms: Option<u64>,
+    /// oxkeeper.bootstrapTimeoutMs, if it is set; -1 for no limit.
+    pub bootstrap_timeout_ms: Option<i64>,
     /// oxkeeper.ensembleSizeFile: the file with the wanted number of voters.
     pub size_file: Option<PathBuf>,
     /// oraclePath.

@@ -442,6 +442,9 @@ pub struct ServerConfig {
     pub initial_config: Option<Secret>,
     /// The number in `<dataDir>/myid`, if there is one.
     pub my_id: Option<i64>,
+    /// Whether a reconfiguration, a dynamic file or `oxkeeper.autoReconfig` makes this server its
+    /// only voter. It may then serve alone although it was a member of an ensemble.
+    pub is_alone_on_purpose: bool,
     /// dataDir: the directory that holds `version-2` with snapshots.
     pub data_dir: PathBuf,
     /// dataLogDir: the directory that holds `version-2` with transaction logs.

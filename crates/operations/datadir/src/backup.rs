@@ -32,6 +32,7 @@ use crate::{Failure, OnProgress, earlier};
 use copied_log::CopiedLog;
 use logs::CorruptLog;
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::adoption::FinishedView;
 use oxkeeper_store::disk::atomic_file::write_atomically;
 use oxkeeper_store::disk::{Disk as _, FileRef, OpenMode};
 use oxkeeper_store::format::backup_record::BackupRecord;
@@ -54,6 +55,8 @@ pub struct Backup {
     /// Creates the files of the target.
     copies: CopyDisk,
     source: Directories,
+    /// The names of the source's files in this pass.
+    view: FinishedView,
     /// Target directory as the user has named it.
     backup: PathBuf,
     /// `version-2` in the target directory.
@@ -174,6 +177,7 @@ impl Backup {
             kin_files: None,
             is_awaiting_data: false,
             verified: None,
+            view: view_of(&disk, &source)?,
             disk,
             source,
             backup,
@@ -229,6 +233,7 @@ impl Backup {
         progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         self.has_met_repair = false;
+        self.view = view_of(&self.disk, &self.source)?;
         self.load_logs(pass)?;
         let missing_log = match check_log_directory(&self.disk, &self.source)? {
             Some(LogFault::Repair(failure)) => {
@@ -313,7 +318,7 @@ impl Backup {
     /// [`Backup::pass`] may be temporary.
     #[must_use]
     pub fn awaits_repair(&self) -> bool {
-        let is_gone = |log: &Zxid| !self.source.logs().join(names::log_name(*log)).exists();
+        let is_gone = |log: &Zxid| !self.source_log(*log).exists();
         self.has_met_repair
             || !self.source.snapshots().exists()
             || self.logs.keys().next_back().is_some_and(is_gone)
@@ -424,8 +429,25 @@ impl Backup {
         directory: &Path,
         is_wanted: fn(&str) -> bool,
     ) -> Result<Vec<(Zxid, String)>, Failure> {
-        let zxid_of = |name: &str| names::data_file_zxid(name).filter(|_| is_wanted(name));
-        crate::purge::list(&self.disk, directory, zxid_of)
+        let entries =
+            self.view.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
+        let mut found: Vec<(Zxid, String)> = entries
+            .into_iter()
+            .filter(|entry| is_wanted(&entry.name))
+            .filter_map(|entry| Some((names::data_file_zxid(&entry.name)?, entry.name)))
+            .collect();
+        found.sort();
+        Ok(found)
+    }
+
+    /// Returns where the source has the log that begins with this zxid.
+    fn source_log(&self, zxid: Zxid) -> PathBuf {
+        self.view.stored_path(&self.source.logs().join(names::log_name(zxid)))
+    }
+
+    /// Returns where the source has the snapshot with this name.
+    fn source_snapshot(&self, name: &str) -> PathBuf {
+        self.view.stored_path(&self.source.snapshots().join(name))
     }
 
     /// Returns the failure for an I/O error on the target's file `name`.
@@ -441,6 +463,12 @@ impl Backup {
             Err(error) => Err(Failure::of_file(path, &error)),
         }
     }
+}
+
+fn view_of(disk: &DiskRef, source: &Directories) -> Result<FinishedView, Failure> {
+    let snapshots = source.snapshots();
+    FinishedView::of(disk, &snapshots, &source.logs())
+        .map_err(|error| Failure::of_file(&snapshots, &error))
 }
 
 /// Refuses a source that is no data directory, or has its logs elsewhere.

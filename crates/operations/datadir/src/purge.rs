@@ -88,6 +88,12 @@ pub(crate) fn obsolete_files(
     retain: usize,
     err: &mut dyn Write,
 ) -> Result<Vec<PathBuf>, Failure> {
+    // The files of two histories are mixed until then, and the new one may have the lower zxids.
+    if snapshots.join(names::ADOPTION_PLAN).exists() {
+        writeln!(err, "Purging nothing: the next start finishes a replacement of the data")?;
+        return Ok(Vec::new());
+    }
+
     let disk = RealDisk::shared();
     let found = list(&disk, snapshots, names::snapshot_zxid)?;
 

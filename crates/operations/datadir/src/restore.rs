@@ -325,7 +325,8 @@ pub fn build_with_progress(
 /// snapshot would be mistaken for the newest state.
 fn check_source(from: &Directories, point: Point) -> Result<(), Failure> {
     let disk = RealDisk::shared();
-    let checked = LogDirectory::new(&disk, from).check();
+    let log_directory = LogDirectory::new(&disk, from);
+    let checked = log_directory.check();
     let mismatch = checked.map_err(|error| Failure::of_file(&from.logs(), &error))?;
     if matches!(point, Point::Zxid(_)) {
         return Ok(());
@@ -333,11 +334,31 @@ fn check_source(from: &Directories, point: Point) -> Result<(), Failure> {
 
     const ADVICE: &str =
         "Check that the dataLogDir volume is mounted, and pass it with --from-log-dir";
+    let survivor = Survivor::read(from);
+    if survivor.as_ref().is_some_and(Survivor::is_discarded) {
+        return Err(Failure::unexpected(format!(
+            "The data in {} was discarded, so any part of it may be missing. Undo the discard, or \
+             choose the state with --to-zxid",
+            from.snapshots().display()
+        )));
+    }
+
+    // An unfinished adoption has removed the logs from `oxkeeper.logdir`.
+    let is_adopting = from.snapshots().join(names::ADOPTION_PLAN).exists();
+    let has_logs_elsewhere = || matches!(log_directory.unconfigured_log_directory(), Ok(Some(_)));
+
     let problem = match mismatch {
+        None if is_adopting && has_logs_elsewhere() => {
+            let directory = from.snapshots();
+            return Err(Failure::unexpected(format!(
+                "{} has no transaction log. {ADVICE}",
+                directory.display()
+            )));
+        }
         Some(old @ Mismatch::Old { .. }) => format!("{old} Choose the state with --to-zxid"),
         Some(missing) => format!("{missing} {ADVICE}"),
         // ZooKeeper keeps no record of its dataLogDir.
-        None if Survivor::read(from).is_some_and(|survivor| survivor.is_of_zookeeper())
+        None if survivor.is_some_and(|survivor| survivor.is_of_zookeeper())
             && snapshots_without_logs(&disk, from)? > 0 =>
         {
             format!("{} has no transaction log of this member. {ADVICE}", from.logs().display())

@@ -78,7 +78,7 @@ kinds! {
     AddressDiffers  "address-differs" "A later configuration has this member at another address.";
     AwaitingDisk    "awaiting-disk"  "This server cannot vote until its transaction log is \
                                       flushed.";
-    Membership      "membership"     "`oxkeeper.autoReconfig` waits for other servers or for DNS.";
+    Membership      "membership"     "An empty server waits for all voters, or `oxkeeper.autoReconfig` for other servers or for DNS.";
     NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
     Electing        "electing"       "A leader election is in progress, or the server has just started.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
@@ -99,6 +99,7 @@ kinds! {
     ClientAhead     "client-ahead"   "A session is refused because it has seen a later zxid.";
     BackupRefused   "backup-refused" "The AdminServer has refused `snapshot` or `restore` to a caller without a right to all data.";
     DataReplaced    "data-replaced"  "This server has replaced its data after a digest mismatch.";
+    DisksLost       "disks-lost"     "A quorum of voters has joined without data, so writes may be lost.";
     DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
     ProcessPaused   "process-paused" "The process repeatedly gets no CPU time.";

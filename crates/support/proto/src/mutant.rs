@@ -260,6 +260,12 @@ pub enum Mutant {
     UnknownRangeAccepted,
     /// The `oxkeeper.compatibleWith` of an unlisted observer turns protection off.
     UnlistedObserverCloses,
+    /// A majority of empty servers founds an ensemble.
+    EmptyMajorityFounds,
+    /// A former member starts standalone.
+    MemberServesAlone,
+    /// A tool reads the files of an unfinished adoption as they are.
+    ToolIgnoresPlan,
 }
 
 impl Mutant {
@@ -294,6 +300,9 @@ impl Mutant {
         (Self::CounterRunsOver, "an epoch ends with its last counter"),
         (Self::PendingEphemeralsOverlooked, "ephemerals end with their session (ZOOKEEPER-2355)"),
         (Self::WeightsIgnored, "hierarchical quorums"),
+        (Self::EmptyMajorityFounds, "founded-by-all-voters"),
+        (Self::MemberServesAlone, "member-does-not-serve-alone"),
+        (Self::ToolIgnoresPlan, "tools-see-the-start"),
         (Self::FedUncommitted, "observer masters"),
         (Self::SyncNotConfirmed, "sync-confirmed (ZOOKEEPER-1675)"),
         (Self::DueNotAskedAgain, "Java's ContainerManager"),

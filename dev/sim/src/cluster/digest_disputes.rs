@@ -5,6 +5,7 @@ use super::file_faults::FileFault;
 use super::quiet_phase::{Aborted, INTERVAL_MS, WAITING_INTERVAL_MS};
 use super::*;
 use crate::wrong_tree::{falsify_files, has_orphans_path, is_wrong};
+use oxkeeper_store::names;
 use oxkeeper_zab::AfterTransfer;
 
 /// How long each step of the experiment may take. That covers an election after `initLimit`, and
@@ -149,6 +150,16 @@ impl Cluster {
                 member.take_snapshot();
             }
             self.stop_server(host, None);
+            let disk = &self.hosts[host].disk;
+            if host == dispute.wrong {
+                verdicts::check_unexplained_mismatch(disk);
+            }
+            // Without Oxkeeper's own files, ZooKeeper seems to have written the log last.
+            if random.one_in(4) {
+                file_faults::remove_files(disk, |name| {
+                    name.ends_with(names::EPOCH_RECORD) || name == names::CLEAN_MARKER
+                });
+            }
             self.start_again(host)?;
             let standing = self.peer_of(host).standing();
             assert_eq!(standing, Standing::Whole, "seed {seed}: mismatch-survives-restart: {host}");

@@ -6,13 +6,6 @@ use oxkeeper_zab::AfterTransfer;
 
 impl Cluster {
     pub(super) fn draw_faults(&mut self) {
-        if self.is_growing {
-            // The first server has the history, and the others must hear of it before anything
-            // fails.
-            self.is_growing = self.oracle.leaders_established == 0;
-            return;
-        }
-
         let is_waiting = self
             .hosts
             .iter()

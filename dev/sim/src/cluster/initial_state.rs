@@ -1,5 +1,5 @@
-//! Starts an ensemble from existing data: a single server's directory, or a backup that is restored
-//! on all members.
+//! Draws how an ensemble begins: with the files of an earlier one, or with an override for its first
+//! start.
 
 use super::file_faults::{is_log_or_snapshot, put_files, read_files};
 use super::*;
@@ -19,6 +19,12 @@ enum InitialState {
     Restored,
     /// All have those of a backup beside their old epoch files, and the file `initialize`.
     RestoredWithOldEpochs,
+    /// One member has all its files, and the others have lost their disks.
+    Survivor,
+    /// All have the files of a ZooKeeper member.
+    Migrated,
+    /// All have only their old epoch files, and the file `initialize`.
+    Emptied,
 }
 
 /// What is left of an earlier ensemble.
@@ -87,36 +93,61 @@ impl Cluster {
 
     /// Begins with the files of an earlier ensemble.
     pub(super) fn start_from_existing_data(&mut self) {
+        use InitialState::{Emptied, Grown, Migrated, Restored, RestoredWithOldEpochs, Survivor};
+
         // With groups the server with the history may have no weight.
-        let first = if self.oracle.config().is_hierarchical() {
-            InitialState::Restored
-        } else {
-            InitialState::Grown
-        };
-        let initial_state = [first, InitialState::Restored, InitialState::RestoredWithOldEpochs]
-            [self.random.below(3) as usize];
+        let states = [Restored, RestoredWithOldEpochs, Migrated, Emptied, Grown, Survivor];
+        let count = if self.oracle.config().is_hierarchical() { 4 } else { states.len() };
+        let initial_state = states[self.random.below(count as u64) as usize];
         let earlier = PreviousEnsemble::new(self.random.bits());
         trace!("begins: {initial_state:?}, {} transactions", earlier.committed.len());
 
         // Session ids are made from the time, which must continue.
         self.now.wall_ms += 10_000_000_000;
         for (at, host) in self.hosts.iter().enumerate() {
+            let is_epoch_file = |name: &str| EPOCH_FILES.contains(&name);
             match initial_state {
-                InitialState::Grown if at > 0 => continue,
-                InitialState::Grown | InitialState::Restored => {}
-                InitialState::RestoredWithOldEpochs => {
-                    let later = &earlier.later[at % earlier.later.len()];
-                    put_files(&host.disk, later, |name| EPOCH_FILES.contains(&name));
+                Grown | Survivor if at > 0 => continue,
+                Grown | Restored => {}
+                Survivor => put_files(&host.disk, &earlier.backup, is_epoch_file),
+                Migrated => put_files(&host.disk, &earlier.backup, |name| name.ends_with("Epoch")),
+                RestoredWithOldEpochs | Emptied => {
+                    put_files(&host.disk, &earlier.later[at % earlier.later.len()], is_epoch_file);
                     host.disk.put(&layout::initialize_file(&host.disk), b"");
                 }
             }
-            put_files(&host.disk, &earlier.backup, is_log_or_snapshot);
+            if initial_state != Emptied {
+                put_files(&host.disk, &earlier.backup, is_log_or_snapshot);
+            }
             self.oracle.note_files_replaced(at);
         }
 
-        self.oracle.set_initial_history(earlier.committed, earlier.origin);
-        self.oracle.restore_point = Some(self.oracle.last_committed());
-        self.is_growing = initial_state == InitialState::Grown;
-        self.is_restored = initial_state == InitialState::RestoredWithOldEpochs;
+        if initial_state != Emptied {
+            self.oracle.set_initial_history(earlier.committed, earlier.origin);
+            self.oracle.restore_point = Some(self.oracle.last_committed());
+        }
+        self.has_survivor = initial_state == Survivor;
+        self.is_restored = matches!(initial_state, RestoredWithOldEpochs | Emptied);
+    }
+
+    /// Lets some first starts do without all voters. No voter has data, so that loses nothing.
+    pub(super) fn override_first_start(&mut self) {
+        let mut random = Random::new(self.scenario.seed ^ 0x0f17_5700);
+        let may_lose_files = [FaultKind::Corruption, FaultKind::FileReplacement]
+            .iter()
+            .any(|kind| self.faults.mean_interval(*kind) > 0);
+
+        match random.below(8) {
+            0 => self.options.bootstrap_timeout_ms = Some(0),
+            1 => self.options.bootstrap_timeout_ms = Some(random.below(20_000)),
+            2 => {
+                for host in &self.hosts {
+                    host.disk.put(&layout::initialize_file(&host.disk), b"");
+                }
+            }
+            // The option stays, and would also let a member vote that has lost its files.
+            3 if !may_lose_files => self.options.autocreate = Some(true),
+            _ => {}
+        }
     }
 }

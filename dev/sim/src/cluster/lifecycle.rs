@@ -19,6 +19,7 @@ impl Cluster {
     /// Does the same as [`Self::stop_server`], but leaves the connections of clients open.
     pub(super) fn end_process(&mut self, host: usize, power_cut: Option<u64>) {
         trace!("{host}: ends, power cut {}", power_cut.is_some());
+        self.check_possible_loss(host);
         let member = self.hosts[host].member.take();
         if let Some(member) = &member {
             self.report.add_member_counts(member);
@@ -109,10 +110,15 @@ impl Cluster {
                 continue;
             }
 
+            if !self.hosts[host].is_corrupt && verdicts::check_tools(&self.hosts[host].disk) {
+                self.report[Counter::UnfinishedAdoptions] += 1;
+            }
+
             let handoff = self.handoff_state(host);
             let Host { disk, has_lost_data, has_replaced_files, .. } = &self.hosts[host];
             // An operator who empties a corrupt directory also turns `db.autocreate` off.
-            let autocreate = (*has_lost_data && !*has_replaced_files).then_some(false);
+            let is_emptied = *has_lost_data && !*has_replaced_files;
+            let autocreate = if is_emptied { Some(false) } else { self.options.autocreate };
             let disk = mutants::disk(disk);
 
             let now = self.local_now(host);
@@ -136,11 +142,11 @@ impl Cluster {
                     clickhouse_enabled,
                     overload,
                     release,
+                    autocreate,
                     ..self.options.clone()
                 },
                 now,
                 draw,
-                autocreate,
                 handoff.as_ref(),
             );
 

@@ -96,14 +96,7 @@ impl Cluster {
     /// Tells a member whether its election connection with another one is open.
     pub(super) fn notify_election_link(&mut self, host: usize, other: usize, is_up: bool) {
         if self.hosts[other].member.is_some() || !is_up {
-            let peer = sid_of(other);
-            let mut inputs = vec![Input::ElectionLink { peer, is_up }];
-            // Empty servers must wait for the one with the history, however late its vote is
-            // (`unheard-voter-is-awaited`).
-            if self.is_growing {
-                inputs.push(Input::ElectionPort { peer, is_accepting: is_up });
-            }
-            self.deliver_inputs(host, inputs);
+            self.deliver_inputs(host, vec![Input::ElectionLink { peer: sid_of(other), is_up }]);
         }
     }
 
@@ -119,11 +112,7 @@ impl Cluster {
             return;
         }
 
-        let from = if self.is_growing {
-            from[0]
-        } else {
-            from[self.random.below(from.len() as u64) as usize]
-        };
+        let from = from[self.random.below(from.len() as u64) as usize];
         let message = self
             .election
             .get_mut(&(from, to))

@@ -223,7 +223,7 @@ impl Cluster {
             prepare(shared, &directories, source.marker.clone())?;
             replace_history(shared, &directories, &unfinished, source.marker.zxid)
         };
-        self.run_with_power_cuts(&disk, command, || {});
+        self.run_with_power_cuts(&disk, command, || _ = verdicts::check_tools(&disk));
         self.oracle.note_files_replaced(host);
     }
 }
@@ -236,6 +236,7 @@ fn start_on_copy(disk: &SimDisk, host: usize) -> Option<(Standing, Zxid)> {
 
 fn start_member(disk: &SimDisk, host: usize) -> Option<(Started, Recovery)> {
     let disk: DiskRef = Arc::new(disk.clone());
-    let role = StartRole::Member { id: Some(sid_of(host).0), is_among_voters: true };
+    let role =
+        StartRole::Member { id: Some(sid_of(host).0), seat: oxkeeper_store::Seat::AmongVoters };
     start::start(&disk, &start::options(&disk, role, 0)).ok()
 }

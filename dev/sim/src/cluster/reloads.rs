@@ -50,7 +50,7 @@ fn old_slot(connection: &Connection) -> (usize, u32) {
 impl Cluster {
     /// Now and then tells a member to reload.
     pub(super) fn maybe_reload(&mut self) {
-        if !self.scenario.reloads || self.is_growing || !self.reload_random.one_in(STEPS_BETWEEN) {
+        if !self.scenario.reloads || !self.reload_random.one_in(STEPS_BETWEEN) {
             return;
         }
 

@@ -41,7 +41,7 @@ impl Cluster {
     pub(super) fn continue_rollbacks(&mut self) {
         let change = self.rollbacks.change.take();
         let has_kills = self.faults.mean_interval(FaultKind::Kill) > 0;
-        let is_busy = self.is_growing || self.hosts.iter().any(|host| host.is_isolated_leader);
+        let is_busy = self.hosts.iter().any(|host| host.is_isolated_leader);
         if !self.scenario.rollbacks || !has_kills || is_busy {
             return;
         }

@@ -78,6 +78,7 @@ impl Scaling {
 
         let mut cluster = Cluster::from_scenario(Scenario {
             faults: Some(ClusterFaults::default()),
+            starts_empty: true,
             kills_snapshot_senders: false,
             reloads: false,
             overload: false,

@@ -28,6 +28,8 @@ fn draw_options(
         overload: None,
         expects_mismatches: false,
         release: Release::Current,
+        autocreate: None,
+        bootstrap_timeout_ms: None,
     };
     if random.one_in(6) {
         options.local_sessions =
@@ -183,7 +185,7 @@ impl Cluster {
             max_timeout_ms: 0,
             read_checker: ReadYourWritesChecker::default(),
             role_count: 0,
-            is_growing: false,
+            has_survivor: false,
             is_restored: false,
             pending_reconfig: None,
             isolates_next_leader: false,
@@ -206,6 +208,8 @@ impl Cluster {
         cluster.report[Counter::DistantVoters] = usize::from(latency.distant.is_some());
         if has_earlier {
             cluster.start_from_existing_data();
+        } else if !cluster.scenario.starts_empty {
+            cluster.override_first_start();
         }
         cluster
     }

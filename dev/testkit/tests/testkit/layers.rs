@@ -44,6 +44,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "session_key",
             "restore_marker",
             "stamps",
+            "adoption",
             "walk",
             "recovery",
             "store",

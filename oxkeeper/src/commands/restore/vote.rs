@@ -4,14 +4,15 @@
 use oxkeeper_ledger::{StartOptions, start};
 use oxkeeper_proto::{DataState, OwnVote};
 use oxkeeper_store::disk::DryRunDisk;
-use oxkeeper_store::{Directories, OpenOptions, RealDisk, Role};
+use oxkeeper_store::{Directories, DiskRef, OpenOptions, RealDisk, Role};
 
 /// Runs the member's start without changing a file, and describes the vote that it would cast.
 /// There is no zoo.cfg, so the member counts as a voter with the default options.
 pub(super) fn describe(directories: Directories) -> String {
     let open = OpenOptions { role: Role::VOTER, ..OpenOptions::default() };
     let options = StartOptions { open, ..StartOptions::new(directories, 0) };
-    let verdict = match start(&DryRunDisk::over(RealDisk::shared()), &options, &mut |_| {}) {
+    let disk: DiskRef = DryRunDisk::over(RealDisk::shared());
+    let verdict = match start(&disk, &options, &mut |_| {}) {
         Ok(started) => started.member.expect("a member has a verdict"),
         Err(error) => {
             return format!("This member has no vote, because it would not start: {error}");

@@ -1,10 +1,10 @@
 //! A background thread that checks the data files and directories, retries a failed snapshot, and
 //! persists the last committed zxid and the durable end of the log, and exchanges stamps with
-//! backups. It runs every 10 s, and whenever the server starts serving. Between these rounds it
-//! starts the snapshots for a new leader and for a rollback.
+//! backups. It runs every 10 s, and whenever the server starts serving or is reconfigured. Between
+//! these rounds it starts the snapshots for a new leader and for a rollback.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
-use crate::disk::last_committed;
+use crate::disk::last_committed::{self, Recorded};
 use crate::disk::leader_snapshot::LeaderSnapshot;
 use crate::disk::rollback_snapshot::RollbackSnapshot;
 use crate::disk::session_key;
@@ -29,8 +29,7 @@ const MAX_UNRECORDED_BYTES: u64 = 256 << 10;
 pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &Receiver<()>) {
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
-    // The last committed transaction as it is recorded in `oxkeeper.epochs`.
-    let mut recorded = None;
+    let mut recorded = Recorded::default();
     // Whether the previous round postponed recording the last committed zxid.
     let mut is_deferred = false;
     let mut leader_snapshot = LeaderSnapshot::default();
@@ -65,7 +64,7 @@ pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &R
         // Another thread may have failed to write `oxkeeper.epochs`. Only a successful write clears
         // that health warning, so force a write even if the zxid has not changed.
         if writes.is_failing(DiskWrite::EpochRecord) {
-            recorded = None;
+            recorded = Recorded::default();
         }
 
         writes.set_writing_since(Some(clock::now_ms()));
@@ -75,7 +74,7 @@ pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &R
         // only once: it happens when the server starts serving, or else after the next interval.
         is_deferred = is_periodic && !is_deferred && is_joining(dispatcher);
         if !is_deferred {
-            recorded = last_committed::record(dispatcher, recorded);
+            recorded = last_committed::record_changes(dispatcher, recorded);
         }
 
         durable_end.record(MAX_UNRECORDED_BYTES);

@@ -77,7 +77,7 @@ impl IntegrityChecker {
         if let Some(corruption) =
             services.health.file_corruption().filter(|it| it.repair != Repair::Done)
         {
-            last_committed::record(&self.dispatcher, None);
+            last_committed::record(&self.dispatcher);
             services.health.set_file_corruption(FileCorruption {
                 since_ms: clock::now_ms(),
                 repair: Repair::Done,

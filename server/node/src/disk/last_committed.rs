@@ -7,7 +7,8 @@
 //! in the recorded epoch cannot, so it reveals lost data.
 //!
 //! A member also records its digest mismatches, before the last committed zxid passes them. The
-//! next startup would otherwise take them for lost data (`mismatch-survives-restart`).
+//! next startup would otherwise take them for lost data (`mismatch-survives-restart`). And it records
+//! whether the other voters are a quorum without it (`member-does-not-serve-alone`).
 
 use crate::dispatch::dispatcher::Dispatcher;
 use log::warn;
@@ -28,9 +29,21 @@ const APPLY_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// mismatch that the recorded zxid has already passed.
 static RECORDING: Mutex<()> = Mutex::new(());
 
-/// Records the last committed transaction, unless it equals `last`, which is the result of the
-/// previous call. Pass `None` to force a write. Returns the transaction that is now recorded.
-pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
+/// What a call of [`record_changes`] has written.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Recorded {
+    committed: Option<Milestone>,
+    had_other_quorum: Option<bool>,
+}
+
+/// Brings `oxkeeper.epochs` up to date.
+pub fn record(dispatcher: &Dispatcher) {
+    record_changes(dispatcher, Recorded::default());
+}
+
+/// Does the same as [`record`] if anything has changed since `last`, the result of the previous
+/// call.
+pub(super) fn record_changes(dispatcher: &Dispatcher, last: Recorded) -> Recorded {
     let services = &dispatcher.services;
     let _recording = unpoisoned(RECORDING.lock());
     record_utf8_epoch(dispatcher);
@@ -38,13 +51,19 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
     // With `forceSync=no` it is unknown which transactions are durable, so none is recorded.
     let milestones_to_persist = dispatcher.core().peer().milestones_to_persist();
     let milestones_to_persist = milestones_to_persist
-        .filter(|(committed, _)| services.config.storage.force_sync && Some(*committed) != last)
+        .filter(|(committed, _)| {
+            services.config.storage.force_sync && Some(*committed) != last.committed
+        })
         .filter(|(committed, _)| wait_until_compared(dispatcher, *committed));
     let mismatch_update = {
         let core = dispatcher.core();
         core.mismatch_update(&dispatcher.tree())
     };
-    if milestones_to_persist.is_none() && mismatch_update == MismatchUpdate::Keep {
+    let had_other_quorum = dispatcher.core().peer().had_other_quorum();
+    let is_due = milestones_to_persist.is_some()
+        || mismatch_update != MismatchUpdate::Keep
+        || had_other_quorum != last.had_other_quorum;
+    if !is_due {
         return last;
     }
 
@@ -62,12 +81,16 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
         if let MismatchUpdate::Set { range, is_from_zookeeper } = mismatch_update {
             epochs.record_mismatch(range, is_from_zookeeper)?;
         }
-        let Some((committed, epoch_starts)) = &milestones_to_persist else { return Ok(last) };
+        let Some((committed, epoch_starts)) = &milestones_to_persist else {
+            return Ok(last.committed);
+        };
         let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);
         epochs.record_committed(server, *committed, epoch_starts, lost_log)?;
         Ok(Some(*committed))
     };
-    let outcome = write();
+    let outcome = epochs
+        .record_other_quorum(had_other_quorum, write)
+        .map(|committed| Recorded { committed, had_other_quorum });
     services.health.disk_writes.record(DiskWrite::EpochRecord, &outcome);
     outcome.unwrap_or_else(|error| {
         warn!("Cannot record the last committed zxid in oxkeeper.epochs: {error}");

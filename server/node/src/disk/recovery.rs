@@ -12,7 +12,7 @@ use oxkeeper_proto::{Milestone, ZooKeeperVersion};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_runtime::system::clock::BusyInstant;
 use oxkeeper_store::store::check_no_log_writer;
-use oxkeeper_store::{DiskRef, LogHandoff, OpenOptions, Role};
+use oxkeeper_store::{DiskRef, LogHandoff, OpenOptions, RealDisk, Role};
 use oxkeeper_tree::Tree;
 use std::fs::File;
 use std::sync::Arc;
@@ -160,8 +160,17 @@ pub fn check_without_tree(config: &ServerConfig, now: Now) -> Result<(), Failure
     oxkeeper_ledger::start_without_tree(&disk, &start_options(config, now)).map_err(to_failure)
 }
 
+/// Checks that a former member would not serve alone by accident.
+///
+/// # Errors
+/// A start would be refused for that.
+pub fn check_lone_start(config: &ServerConfig, now: Now) -> Result<(), Failure> {
+    let options = start_options(config, now);
+    oxkeeper_ledger::check_lone_start(&RealDisk::shared(), &options).map_err(to_failure)
+}
+
 /// Returns the options of a start that is no reload.
-pub fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
+fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
     let membership = membership(config);
     let open = OpenOptions {
         autocreate_directories: config.storage.data_dir_autocreate,
@@ -175,6 +184,7 @@ pub fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
         open,
         tree: config.tree_options(),
         membership,
+        is_alone_on_purpose: config.is_alone_on_purpose,
         snapshots: config.snapshot_format(),
         ..StartOptions::new(config.directories(), now.wall_ms)
     }

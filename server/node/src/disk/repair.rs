@@ -59,7 +59,7 @@ impl RepairHooks for ServerHooks<'_> {
     }
 
     fn record_committed(&mut self) {
-        last_committed::record(self.dispatcher, None);
+        last_committed::record(self.dispatcher);
     }
 
     fn wait_for_tree(&mut self) -> io::Result<TreeState> {

@@ -342,7 +342,7 @@ impl SnapshotThread {
                     file.name, file.size_bytes
                 );
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
-                crate::disk::last_committed::record(dispatcher, None);
+                crate::disk::last_committed::record(dispatcher);
             }
             Err(_) if self.is_abandoned(need) => {
                 info!("Snapshot {zxid} abandoned for the shutdown; the logs have its transactions")

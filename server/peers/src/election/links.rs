@@ -118,9 +118,6 @@ pub struct ElectionLinks {
     /// Servers whose election port has refused a TCP connection (`ECONNREFUSED`) since
     /// [`Self::take_refusing_peers`] was last called.
     refusing: BTreeSet<Sid>,
-    /// Members whose election port has begun (`true`) or ceased to accept connections since
-    /// [`Self::take_port_changes`] was last called.
-    port_changes: BTreeMap<Sid, bool>,
     /// Set when the election port cannot be bound. The server must then exit.
     failure: Option<Failure>,
     scratch: Vec<u8>,
@@ -210,7 +207,6 @@ impl ElectionLinks {
             rpc_frames: Vec::new(),
             changed: BTreeSet::new(),
             refusing: BTreeSet::new(),
-            port_changes: BTreeMap::new(),
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
         };
@@ -345,18 +341,9 @@ impl ElectionLinks {
         std::mem::take(&mut self.refusing)
     }
 
-    /// Returns the members whose election port has begun (`true`) or ceased to accept connections
-    /// since the last call.
-    pub(crate) fn take_port_changes(&mut self) -> BTreeMap<Sid, bool> {
-        std::mem::take(&mut self.port_changes)
-    }
-
     /// Whether there are notifications, changes or a failure to be taken.
     pub(crate) fn has_events(&self) -> bool {
-        !self.received.is_empty()
-            || !self.changed.is_empty()
-            || !self.port_changes.is_empty()
-            || self.failure.is_some()
+        !self.received.is_empty() || !self.changed.is_empty() || self.failure.is_some()
     }
 
     /// Returns the notifications since the last call, in order for each server.

@@ -1,11 +1,35 @@
-//! Detects a member whose own name resolves to loopback while other members are remote. Debian and
-//! Ubuntu map the host name to 127.0.1.1 in `/etc/hosts`, so this member binds its quorum and
-//! election ports where nobody can reach them.
+//! Tells an ensemble on one machine from one on several.
+//!
+//! It also detects a member whose own name resolves to loopback while other members are remote.
+//! Debian and Ubuntu map the host name to 127.0.1.1 in `/etc/hosts`, so this member binds its quorum
+//! and election ports where nobody can reach them.
 
 use super::names;
 use log::warn;
+use oxkeeper_zab::Config;
 use std::net::IpAddr;
+use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
+
+/// How long a start waits for the names of the voters. It answers no probe meanwhile.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns whether all voters resolve to loopback addresses, as in a tutorial or a test harness. A
+/// name that does not resolve in time is no loopback address.
+pub fn is_pseudo_cluster(config: &Config) -> bool {
+    let voters = config.voters().map(|sid| &config.members[&sid]);
+    let hosts: Vec<String> =
+        voters.flat_map(|member| &member.addresses).map(|address| address.host.clone()).collect();
+    let is_loopback = |host: &String| {
+        names::look_up(host, 0).is_ok_and(|found| found.iter().all(|it| it.ip().is_loopback()))
+    };
+
+    let (sender, answer) = mpsc::channel();
+    let check = move || sender.send(hosts.iter().all(is_loopback));
+    let spawned = thread::Builder::new().name("Resolver".to_owned()).spawn(check);
+    spawned.is_ok() && answer.recv_timeout(LOOKUP_TIMEOUT) == Ok(true)
+}
 
 /// Returns the address that a server would bind for a host. It may wait for a name server.
 pub fn resolve(host: &str) -> Option<IpAddr> {
@@ -43,7 +67,21 @@ pub(crate) fn log_warning(host: &str, address: IpAddr, hosts: &[String]) {
 
 #[cfg(test)]
 mod tests {
-    use super::warning;
+    use super::{Config, is_pseudo_cluster, warning};
+
+    #[test]
+    fn a_pseudo_cluster_has_only_voters_on_loopback() {
+        for (second, expected) in [
+            ("localhost:3:4", true),
+            ("[::1]:3:4", true),
+            ("192.0.2.2:3:4:observer", true),
+            ("192.0.2.2:3:4", false),
+            ("0.0.0.0:3:4", false),
+        ] {
+            let config = Config::parse(&format!("server.1=127.0.0.9:1:2\nserver.2={second}"));
+            assert_eq!(is_pseudo_cluster(&config.unwrap()), expected, "{second}");
+        }
+    }
 
     #[test]
     fn loopback_address_causes_a_warning_only_with_remote_members() {

@@ -16,8 +16,10 @@ use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
 use oxkeeper_server_node::clients::line_ports;
+use oxkeeper_server_node::disk::recovery::check_lone_start;
 use oxkeeper_server_node::dispatch::secure_port::SecurePortFailure;
 use oxkeeper_server_runtime::sasl::kerberos_watch;
+use oxkeeper_server_runtime::system::clock;
 use oxkeeper_server_runtime::tls::ClientContext;
 use oxkeeper_zab::Config;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -252,6 +254,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
         config.ensemble.is_none() || bound_ports.iter().any(|(option, _)| option == ADMIN);
 
     config.check_directories().map_err(|error| error.message)?;
+    check_lone_start(config, clock::now()).map_err(|error| error.message)?;
     kerberos_watch::check_reload(config, &check_input["kerberos"])?;
     for finding in preflight::check_startup_files(config) {
         match finding {

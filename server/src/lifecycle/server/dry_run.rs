@@ -9,9 +9,8 @@ use oxkeeper_proto::Standing;
 use oxkeeper_server_node::disk::locks::LockingDisk;
 use oxkeeper_server_node::disk::recovery::{check_without_tree, recover_on};
 use oxkeeper_server_runtime::system::clock;
-use oxkeeper_store::recovery::check_log_copies;
+use oxkeeper_store::LogHandoff;
 use oxkeeper_store::recovery::verdict::{MemberVerdict, TreeCheck};
-use oxkeeper_store::{DiskRef, LogHandoff, names};
 
 /// How often a check is repeated whose files a running server has changed.
 const MAX_ATTEMPTS: usize = 3;
@@ -21,8 +20,7 @@ const RUNBOOK: &str = "docs/runbooks/corrupt-data.md";
 /// warnings that a start would log.
 #[must_use]
 pub fn check_data(config: &ServerConfig) -> Option<Finding> {
-    unfinished_replacement(config)
-        .or_else(|| start(config).unwrap_or_else(|failure| Some(Finding::Failed(failure))))
+    start(config).unwrap_or_else(|failure| Some(Finding::Failed(failure)))
 }
 
 /// Checks the files of a running server without loading a tree, and so without their digests.
@@ -31,9 +29,6 @@ pub fn check_data_in_use(config: &ServerConfig) -> Option<Finding> {
     // A purge or a write between two reads looks like a loss. Only a real fault repeats itself.
     let mut previous = None;
     for _ in 0..MAX_ATTEMPTS {
-        if let Some(finding) = unfinished_replacement(config) {
-            return Some(finding);
-        }
         let failure = check_without_tree(config, clock::now()).err()?;
         if previous.as_ref() == Some(&failure.message) {
             return Some(Finding::Failed(failure));
@@ -41,18 +36,6 @@ pub fn check_data_in_use(config: &ServerConfig) -> Option<Finding> {
         previous = Some(failure.message);
     }
     Some(Finding::Warning("the data files were not checked, because they keep changing".to_owned()))
-}
-
-/// The dry run would not see the files that it has renamed.
-fn unfinished_replacement(config: &ServerConfig) -> Option<Finding> {
-    let disk: DiskRef = LockingDisk::dry_run();
-    let directories = config.directories();
-    let is_unfinished = directories.snapshots().join(names::ADOPTION_PLAN).exists()
-        || matches!(check_log_copies(&disk, &directories), Ok(true));
-
-    let text = "the logs and digests were not checked: the next start first finishes an interrupted \
-                repair or replacement of files";
-    is_unfinished.then(|| Finding::Warning(text.to_owned()))
 }
 
 /// Returns the verdict on the digests of a start that succeeds.

@@ -9,12 +9,14 @@ use oxkeeper_config::{Failure, MetricsProvider, ServerConfig};
 use oxkeeper_ledger::{Ledger, LedgerOptions, Started};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, CoreOptions};
 use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_node::disk::recovery::{self, Recovered};
 use oxkeeper_server_node::disk::{session_key, session_log};
 use oxkeeper_server_node::dispatch::secure_port::SecurePort;
 use oxkeeper_server_node::dispatch::services::{Services, StartupState};
+use oxkeeper_server_peers::socket::loopback::is_pseudo_cluster;
 use oxkeeper_server_runtime::sasl::{self, SaslRegistry};
 use oxkeeper_server_runtime::system::clock;
 use oxkeeper_server_runtime::tls::ClientContext;
@@ -183,7 +185,16 @@ fn open_peer(config: &mut ServerConfig, started: &mut Started, now: Now) -> Opti
     // Mix the server id into the high bits, so that servers which start in the same millisecond get
     // different random seeds.
     let seed = now.wall_ms as u64 ^ ((ensemble.my_id.0 as u64) << 48);
-    Some(Peer::member(config.peer_options(&ensemble, seed), ensemble.config, durable, now.mono_ms))
+    let mut options = config.peer_options(&ensemble, seed);
+
+    // Tutorials and test harnesses start two of three empty servers on one machine. A server with
+    // data votes for no empty one, and so needs no lookup.
+    let has_default_wait =
+        ensemble.options.bootstrap_timeout_ms.is_none() && options.listed_voters.is_none();
+    if has_default_wait && durable.last_zxid <= Zxid::ZERO && is_pseudo_cluster(&ensemble.config) {
+        options.bootstrap_timeout_ms = Some(0);
+    }
+    Some(Peer::member(options, ensemble.config, durable, now.mono_ms))
 }
 
 /// Logs the same startup lines as ZooKeeper.

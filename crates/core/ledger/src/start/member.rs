@@ -6,7 +6,7 @@ use log::{info, warn};
 use oxkeeper_proto::{DataState, Zxid};
 use oxkeeper_store::recovery::diagnosis::{DataLoss, Diagnosis};
 use oxkeeper_store::recovery::verdict::{MemberVerdict, TreeCheck};
-use oxkeeper_store::{Role, Store};
+use oxkeeper_store::{Role, Seat, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Config, DurableState, KnownConfigs, Sid};
 
@@ -25,8 +25,12 @@ impl Membership {
     /// Returns the role in which this member opens its directories.
     pub fn role(&self) -> Role {
         let active = &self.known.active;
-        let is_among_voters = active.is_voter(self.me) && active.voters().count() > 1;
-        Role::Member { id: Some(self.me.0), is_among_voters }
+        let seat = match (active.is_voter(self.me), active.voters().count()) {
+            (false, _) => Seat::NoVoter,
+            (true, 1) => Seat::OnlyVoter,
+            (true, _) => Seat::AmongVoters,
+        };
+        Role::Member { id: Some(self.me.0), seat }
     }
 
     /// Writes the active configuration into `/zookeeper/config` of a tree that was just loaded.
@@ -101,6 +105,7 @@ impl Started {
             current: record.current,
             standing: verdict.state().standing(),
             is_allowed_by_operator: verdict.is_overridden(),
+            had_other_quorum: record.had_other_quorum,
             has_diverged: verdict.needs_snapshot(),
             zookeeper_epoch: (is_mismatch_open && record.is_mismatch_from_zookeeper)
                 .then(|| verdict.last_zxid().epoch()),

@@ -4,6 +4,7 @@
 mod tests;
 
 use super::{Start, StartError};
+use crate::members::clear_config_znode;
 use log::{info, warn};
 use oxkeeper_proto::{Bump, Zxid};
 use oxkeeper_store::disk::is_no_space;
@@ -45,6 +46,8 @@ impl Start<'_> {
         if let Some(action) = verdict.mismatch() {
             self.started.mismatch = handle_mismatch(action, store).map_err(Refusal::Io)?;
         }
+
+        clear_config_znode(&mut self.started.tree);
 
         // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot
         // (`snapshot-before-log`). No transaction records the deletion of the orphans, so only a

@@ -199,13 +199,6 @@ pub enum Input {
         /// True if the connection was established, false if it was closed.
         is_up: bool,
     },
-    /// A member's election port has begun or ceased to accept connections.
-    ElectionPort {
-        /// The member.
-        peer: Sid,
-        /// Whether the last attempt to connect has succeeded.
-        is_accepting: bool,
-    },
     /// A link between learner and leader is established.
     LinkUp {
         /// Id of the quorum connection.

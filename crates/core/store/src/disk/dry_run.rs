@@ -31,7 +31,7 @@ enum Content {
 
 impl DryRunDisk {
     /// Returns a view of `base` for a user who needs only to read it.
-    pub fn over(base: DiskRef) -> DiskRef {
+    pub fn over(base: DiskRef) -> Arc<Self> {
         Arc::new(Self { base, tests_permissions: false, changes: Mutex::default() })
     }
 
@@ -39,6 +39,14 @@ impl DryRunDisk {
     pub fn with_permissions() -> DiskRef {
         let base = RealDisk::shared();
         Arc::new(Self { base, tests_permissions: true, changes: Mutex::default() })
+    }
+
+    /// Returns the path on the other disk of the file that has this path in the view.
+    pub(crate) fn source_of(&self, path: &Path) -> Option<PathBuf> {
+        match self.content(path) {
+            Content::Existing(source) => Some(source),
+            Content::Created(_) | Content::Removed => None,
+        }
     }
 
     fn changes(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Content>> {

@@ -10,6 +10,7 @@
 //! | `current` | current epoch | with the next update after `currentEpoch` |
 //! | `standing` | `whole` once the server has synchronised or led; otherwise `new` | `whole` with `current`; `new` before the first epoch file, before a restore, and in standalone mode |
 //! | `discarded` | `1` if an operator has discarded the data; it counts only with `standing new` | by `oxkeeper discard`; removed by a synchronisation, a restore or `initialize`, and in standalone mode |
+//! | `other_quorum` | `1` if the other voters were a quorum without this server when it last served | when it changes, with `held` if that is due; removed by a restore and by a start without other voters |
 //! | `held` | zxid and hash of the last transaction known to be committed and locally durable | when serving starts, after each snapshot, every 10 s during writes (skipped once while joining a leader), at shutdown; never with `forceSync=no` |
 //! | `held_stale` | `1` if `held` may be far behind the log, as after ZooKeeper or with `forceSync=no` | at startup; removed when `held` advances |
 //! | `mismatch` | first zxid of a member's last run of digest mismatches, and the next zxid with a matching digest, if any | before `held`, also with `forceSync=no`; at startup if ZooKeeper wrote the log last; removed by a restore and in standalone mode |
@@ -53,6 +54,9 @@ pub struct EpochRecord {
     /// Whether an operator has discarded the data. While `is_new`, the member then has a gap. That
     /// is no value of `standing`, because 0.9.0 reads every other value than `new` as `whole`.
     pub is_discarded: bool,
+    /// Whether the other voters were a quorum without this server when it last served
+    /// (`member-does-not-serve-alone`).
+    pub had_other_quorum: bool,
     /// The last transaction that is known to be committed and is durable here. Its key in the file
     /// is `held`.
     pub last_committed: Option<Milestone>,
@@ -123,6 +127,7 @@ impl EpochRecord {
                 "next" => record.next = value.parse().ok()?,
                 "standing" => record.is_new = value == "new",
                 "discarded" => record.is_discarded = value == "1",
+                "other_quorum" => record.had_other_quorum = value == "1",
                 "held" => record.last_committed = Some(parse_milestone(value)?),
                 "held_stale" => record.is_last_committed_stale = value == "1",
                 "mismatch" => record.mismatch = Some(parse_range(value)?),
@@ -153,7 +158,7 @@ impl EpochRecord {
 
     /// Returns whether an operator has discarded the data, and the member has not synchronised
     /// since. `current` is the content of `currentEpoch`.
-    pub(crate) fn is_discarded_at(&self, current: Option<i64>) -> bool {
+    pub fn is_discarded_at(&self, current: Option<i64>) -> bool {
         self.is_new && self.is_discarded && current.unwrap_or(0) <= self.current
     }
 
@@ -186,10 +191,18 @@ impl EpochRecord {
         }
     }
 
-    /// Returns the record of a member whose data an operator discards.
-    pub(crate) fn discarded(accepted: i64, current: i64) -> Self {
-        let is_new = true;
-        Self { accepted, current, next: current, is_new, is_discarded: true, ..Self::default() }
+    /// Returns the record of a member whose data an operator discards. An interrupted discard may
+    /// leave all of the data, which must not be served alone either.
+    pub(crate) fn discarded(&self, accepted: i64, current: i64) -> Self {
+        Self {
+            accepted,
+            current,
+            next: current,
+            is_new: true,
+            is_discarded: true,
+            had_other_quorum: self.had_other_quorum,
+            ..Self::default()
+        }
     }
 
     /// Notes that the server runs standalone. If its files join an ensemble later, they count as
@@ -197,6 +210,7 @@ impl EpochRecord {
     pub(crate) fn mark_standalone(&mut self) {
         self.is_new = true;
         self.is_discarded = false;
+        self.had_other_quorum = false;
         // A standalone ZooKeeper would continue the same epoch, in its own charset.
         self.utf8_epoch = None;
         self.mismatch = None;
@@ -224,6 +238,9 @@ impl EpochRecord {
         line("standing", if self.is_new { "new" } else { "whole" }.to_owned());
         if self.is_new && self.is_discarded {
             line("discarded", "1".to_owned());
+        }
+        if self.had_other_quorum {
+            line("other_quorum", "1".to_owned());
         }
 
         let milestone = |at: &Milestone| format!("{:x} {:016x}", at.zxid, at.mark.0);
@@ -338,6 +355,7 @@ mod tests {
             current: 5,
             next: 6,
             is_new: true,
+            had_other_quorum: true,
             last_committed: Some(Milestone { zxid: Zxid::new(5, 7), mark: Mark(9) }),
             epoch_starts,
             accepted_mismatch,

@@ -110,7 +110,32 @@ impl EpochFiles {
 
         record.server = server.or(record.server);
         record.lost_log = lost_log;
+        record.had_other_quorum = state.had_other_quorum.unwrap_or(record.had_other_quorum);
         self.update_record(&record)
+    }
+
+    /// Records whether the other voters are a quorum without this server, unless the record says so
+    /// already. `update` runs first. If it calls [`EpochFiles::record_committed`], the two values
+    /// share one write.
+    ///
+    /// # Errors
+    /// When the disk or `update` fails.
+    pub fn record_other_quorum<T>(
+        &self,
+        had_other_quorum: Option<bool>,
+        update: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        self.lock().had_other_quorum = had_other_quorum;
+        let outcome = update()?;
+
+        let _changing = self.lock();
+        if let Some(had_other_quorum) = had_other_quorum
+            && let Some(record) = self.record_for_update()?
+            && record.had_other_quorum != had_other_quorum
+        {
+            self.write_record(&EpochRecord { had_other_quorum, ..record })?;
+        }
+        Ok(outcome)
     }
 
     /// Records that the leader of an epoch hashes paths in UTF-8. Writes only if that is new.

@@ -45,6 +45,8 @@ pub struct Evidence {
     /// Whether the log directory has files that a server creates after its record. They reveal a
     /// record that was deleted.
     pub has_own_log_files: bool,
+    /// See [`super::former_member::had_other_quorum`].
+    pub had_other_quorum: bool,
     /// The rescue snapshots of a standalone server, the newest first.
     pub rescue_snapshots: Vec<RescueSnapshot>,
     /// Logs of two histories. They are sought only if the record [suggests
@@ -139,7 +141,7 @@ pub struct MixedLogs {
 }
 
 impl Overrides {
-    /// Returns whether the operator lets the server vote without the voters that may have more.
+    /// Returns whether the operator lets the server vote without voters that may have more data.
     pub(crate) fn allows_voting(self) -> bool {
         self.initialize || self.autocreate == Some(true)
     }

@@ -61,7 +61,7 @@ pub(super) fn install(disk: &DiskRef, logs: &Path, name: &str) -> io::Result<()>
 /// blocks.
 ///
 /// # Errors
-/// As [`check_log_copies`].
+/// The disk fails, or another server has continued the history without the log.
 pub(crate) fn finish(disk: &DiskRef, directories: &Directories) -> io::Result<()> {
     let logs = directories.logs();
     let entries = disk.list(&logs)?;
@@ -82,21 +82,6 @@ pub(crate) fn finish(disk: &DiskRef, directories: &Directories) -> io::Result<()
         }
     }
     Ok(())
-}
-
-/// Returns whether a start would first install or remove the copy of a log. Changes nothing.
-///
-/// # Errors
-/// The disk fails, or another server has continued the history without the log.
-pub fn check_log_copies(disk: &DiskRef, directories: &Directories) -> io::Result<bool> {
-    let entries = disk.list(&directories.logs())?;
-    let mut has_copy = false;
-    for copy in &entries {
-        let Some(name) = names::copied_log(&copy.name) else { continue };
-        decide(disk, directories, &entries, copy, name)?;
-        has_copy = true;
-    }
-    Ok(has_copy)
 }
 
 /// What a start does with a leftover copy.

@@ -15,7 +15,7 @@ pub use standalone::{MismatchAction, ProvenLoss, StandaloneVerdict};
 
 use crate::recovery::evidence::{Evidence, Overrides, ReplayEvidence};
 use crate::recovery::{Corrupt, Role};
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Zxid, mutant};
 
 /// The conditions under which a server starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +55,33 @@ pub fn judge(
             .map(Verdict::Standalone)
             .map_err(Refusal::Invalid),
     }
+}
+
+/// Refuses to let a former member serve alone beside its ensemble, where a lock could get two
+/// holders (`member-does-not-serve-alone`).
+///
+/// This part of the verdict precedes every change of a file. It applies if
+/// [`had_other_quorum`](super::former_member::had_other_quorum).
+///
+/// # Errors
+/// The server has no other voter, and no override says that this is meant.
+pub fn judge_lone_start(role: Role, overrides: Overrides) -> Result<(), Refusal> {
+    if !role.is_alone() || overrides.allows_voting() || mutant!(MemberServesAlone) {
+        return Ok(());
+    }
+
+    Err(Refusal::Invalid(Corrupt {
+        reason: "This server was a member of an ensemble that can serve without it, but its \
+                 configuration lists no other voter. If it served alone, a lock could have two \
+                 holders."
+            .to_owned(),
+        remedy: "Restore the server list (the server.N lines or dynamicConfigFile) in zoo.cfg. \
+                 Only if this server is meant to leave its ensemble: run `oxkeeper restore \
+                 --new-members`, or create the file `initialize` in dataLogDir (or dataDir, if \
+                 that is not set), or start once with db.autocreate=true and remove that option \
+                 afterwards. See docs/runbooks/startup-failure.md."
+            .to_owned(),
+    }))
 }
 
 /// Returns the last zxid of the history, or -1 if the database is missing and must not be created.

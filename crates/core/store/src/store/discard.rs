@@ -68,7 +68,7 @@ pub fn discard(disk: &DiskRef, directories: &Directories, remains: Remains) -> i
 
     // 2. Record the gap while the data is complete. The record must have the number in
     // `currentEpoch`, or a start would conclude that the member has synchronised since.
-    let record_at = |current| EpochRecord::discarded(accepted, current).to_text();
+    let record_at = |current| record.discarded(accepted, current).to_text();
     unless_full(aside.replace(EPOCH_RECORD, &record_at(current)))?;
 
     // 3. The snapshots go first, and the newest of them last. So even without the record, no server

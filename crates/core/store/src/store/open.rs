@@ -2,14 +2,15 @@
 //! recovers the history.
 
 use super::Store;
-use super::adopt::finish_adopting;
 use super::integrity::{Inventory, find_rescue_snapshots};
 use super::locks::DirectoryLocks;
+use crate::adoption::finish_adopting;
 use crate::disk::stored::read_error;
 use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode, Stored};
 use crate::names;
 use crate::recovery::epochs::EpochFiles;
 use crate::recovery::evidence::{Evidence, Overrides};
+use crate::recovery::former_member::had_other_quorum;
 use crate::recovery::log_replacement;
 use crate::recovery::log_tail::repair;
 use crate::recovery::verdict::last_zxid;
@@ -139,14 +140,13 @@ impl Store {
         // It is not yet known whether the server is a member, so remember only the state files that
         // every server needs.
         held.remember_state_files(false);
+        let had_other_quorum = had_other_quorum(disk, directories);
         clean_up_after_crash(disk, directories)?;
 
         // The start removes this file once the record and `oxkeeper.logdir` reflect it durably.
+        let overrides = Overrides::read(disk, directories, options)?;
+        let is_initialized = overrides.initialize;
         let initialize = directories.log.join(INITIALIZE);
-        let is_initialized =
-            disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
-        let overrides =
-            Overrides { initialize: is_initialized, autocreate: options.autocreate_database };
         let log_directory = LogDirectory::new(disk, directories);
         let LogDirectoryFindings { mismatch, is_unknown, warning } =
             check_log_directory(&log_directory, directories, options.role.is_member())?;
@@ -200,6 +200,7 @@ impl Store {
             missing_log,
             is_log_directory_unknown: is_unknown,
             has_own_log_files: !(lacks(names::CLEAN_MARKER) && lacks(names::RESERVE)),
+            had_other_quorum,
             // These need the index of the logs, and so follow below.
             mark_at_last_committed: Mark::UNKNOWN,
             rescue_snapshots: Vec::new(),
@@ -291,6 +292,22 @@ impl Store {
             self.evidence.logs.last.mark = self.mark_at(self.evidence.logs.snapshot_zxid);
         }
         Ok(())
+    }
+}
+
+impl Overrides {
+    /// Looks for the file `initialize`.
+    ///
+    /// # Errors
+    /// It is unknown whether the file exists.
+    pub fn read(
+        disk: &DiskRef,
+        directories: &Directories,
+        options: &OpenOptions,
+    ) -> Result<Self, OpenError> {
+        let path = directories.log.join(INITIALIZE);
+        let initialize = disk.exists(&path).map_err(|error| OpenError::Io(path, error))?;
+        Ok(Self { initialize, autocreate: options.autocreate_database })
     }
 }
 

@@ -117,6 +117,15 @@ impl DurableEnd {
         }
     }
 
+    /// Removes the marker of a closed log. Call this before a later log is created, whose directory
+    /// fsync makes the removal durable. A marker beside a later log then shows that ZooKeeper has
+    /// written that log.
+    pub(crate) fn remove_clean_marker(&self) {
+        if CleanMarker::read(&self.disk, &self.directory).is_some() {
+            clean_marker::discard(&self.disk, &self.directory);
+        }
+    }
+
     pub(crate) fn clean_marker(&self) -> Option<CleanMarker> {
         let LogPrefix { log, end, last, .. } = self.prefix()?;
         Some(CleanMarker { log: names::log_name(log), end, last })

@@ -448,6 +448,11 @@ impl TxnLog {
             records_end
         };
 
+        // A staged log is not part of the history yet.
+        if self.prefix.is_empty() {
+            self.durable_end.remove_clean_marker();
+        }
+
         self.index.announce(first);
         let prepared = self.take_prepared_file(&path, size, records_end);
         let is_new = prepared.is_none();

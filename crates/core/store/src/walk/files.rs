@@ -1,6 +1,7 @@
 //! The files of a data directory or backup, as a tool finds them. A server may be running there.
 
 use super::{Cause, Gap, Logs, Step, Unreadable, Visit, walk};
+use crate::adoption::FinishedView;
 use crate::disk::{Directories, DiskRef, RealDisk, Stored};
 use crate::format::backup_record::BackupRecord;
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 pub struct DataFile {
     /// The zxid in its name.
     pub zxid: Zxid,
-    /// Its name.
+    /// Its name on the disk, which is a temporary one during an [adoption](crate::adoption).
     pub name: String,
 }
 
@@ -66,17 +67,33 @@ impl Files {
     /// # Errors
     /// A directory cannot be read.
     pub fn open(snapshots: &Path, logs: &Path, aside: Option<&str>) -> Result<Self, Unreadable> {
-        let mut files = Self::empty(snapshots, logs);
+        Self::empty(snapshots, logs).list_all(aside)
+    }
 
+    /// Does the same as [`Files::of`] on another disk.
+    ///
+    /// # Errors
+    /// A directory cannot be read.
+    pub fn on(disk: &DiskRef, directories: &Directories) -> Result<Self, Unreadable> {
+        let empty = Self::empty(&directories.snapshots(), &directories.logs());
+        Self { disk: disk.clone(), ..empty }.list_all(None)
+    }
+
+    fn list_all(mut self, aside: Option<&str>) -> Result<Self, Unreadable> {
         // A running server or backup writes the logs first and the record last. So they are read in
         // the opposite order: otherwise the record or a snapshot could be ahead of the listed logs,
         // which looks like a loss.
         if aside.is_none() {
-            files.read_record();
+            self.read_record();
         }
-        files.snapshots = files.list(snapshots, aside, names::is_standard_snapshot_name)?;
-        files.logs = files.list(logs, aside, names::is_standard_log_name)?;
-        Ok(files)
+
+        let snapshots = &self.snapshot_directory;
+        let logs = &self.log_directory;
+        let view = FinishedView::of(&self.disk, snapshots, logs)
+            .map_err(|error| Unreadable(snapshots.clone(), error))?;
+        self.snapshots = list(&view, snapshots, aside, names::is_standard_snapshot_name)?;
+        self.logs = list(&view, logs, aside, names::is_standard_log_name)?;
+        Ok(self)
     }
 
     /// Names two directories without any file.
@@ -195,27 +212,28 @@ impl Files {
             Stored::Corrupt | Stored::Unreadable(_) => self.is_end_unknown = true,
         }
     }
+}
 
-    fn list(
-        &self,
-        directory: &Path,
-        aside: Option<&str>,
-        is_wanted: fn(&str) -> bool,
-    ) -> Result<Vec<DataFile>, Unreadable> {
-        let entries = self.disk.list(directory);
-        let mut found = Vec::new();
-        for entry in entries.map_err(|error| Unreadable(directory.to_owned(), error))? {
-            let (name, label) = names::split_aside_label(&entry.name);
-            if let Some(zxid) = names::data_file_zxid(name)
-                && is_wanted(name)
-                && label == aside
-            {
-                found.push(DataFile { zxid, name: entry.name });
-            }
+fn list(
+    view: &FinishedView,
+    directory: &Path,
+    aside: Option<&str>,
+    is_wanted: fn(&str) -> bool,
+) -> Result<Vec<DataFile>, Unreadable> {
+    let mut found = Vec::new();
+    for entry in view.list(directory).map_err(|error| Unreadable(directory.to_owned(), error))? {
+        let (name, label) = names::split_aside_label(&entry.name);
+        if let Some(zxid) = names::data_file_zxid(name)
+            && is_wanted(name)
+            && label == aside
+        {
+            let stored = view.stored_path(&directory.join(&entry.name));
+            let name = stored.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            found.push(DataFile { zxid, name });
         }
-        found.sort();
-        Ok(found)
     }
+    found.sort();
+    Ok(found)
 }
 
 struct Listed<'a> {

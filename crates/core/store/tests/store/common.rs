@@ -10,7 +10,8 @@ use oxkeeper_store::recovery::verdict::{MemberVerdict, Verdict, judge};
 use oxkeeper_store::recovery::{Replay, read_opaque_body};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, TERMINATOR};
 use oxkeeper_store::{
-    Directories, DiskRef, LogOptions, OpenError, OpenOptions, Opened, Refusal, Role, Store, TxnLog,
+    Directories, DiskRef, LogOptions, OpenError, OpenOptions, Opened, Refusal, Role, Seat, Store,
+    TxnLog,
 };
 use std::io::Write;
 use std::ops::RangeInclusive;
@@ -66,7 +67,7 @@ pub(crate) fn start_on(
     evidence: Evidence,
     overrides: Overrides,
 ) -> Result<MemberVerdict, Refusal> {
-    let evidence = Evidence { role: Role::Member { id, is_among_voters: false }, ..evidence };
+    let evidence = Evidence { role: Role::Member { id, seat: Seat::NoVoter }, ..evidence };
     let Verdict::Member(verdict) = judge(&evidence, None, overrides)? else { unreachable!() };
     store.epochs().record_member(&evidence, &verdict)?;
     Ok(*verdict)

@@ -2,10 +2,11 @@
 
 use crate::common::{self, directories, log_each, open, payload, shared, start};
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::DryRunDisk;
 use oxkeeper_store::disk::OpenMode;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
-use oxkeeper_store::recovery::check_log_copies;
+use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::store::adopt::replace_history;
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Disk as _, TxnLog};
@@ -151,10 +152,19 @@ fn the_copy_is_kept_and_reported_if_zookeeper_has_continued_without_it() {
 
         let error = open(&disk).err().expect("a refusal").to_string();
         assert!(error.contains("Move the copy"), "{error}");
-        assert!(check_log_copies(&shared(&disk), &directories()).is_err());
+        assert!(dry_run(&disk).is_none());
         disk.remove(&path(COPY)).unwrap();
         assert_eq!(last(&disk), zxid);
     }
+}
+
+/// Returns the last zxid that `preflight` would find.
+fn dry_run(disk: &SimDisk) -> Option<Zxid> {
+    let view: oxkeeper_store::DiskRef = DryRunDisk::over(shared(disk));
+    let options = oxkeeper_store::OpenOptions::default();
+    let opened =
+        oxkeeper_store::Store::open_with_reader(&view, &directories(), &options, read_opaque_body);
+    opened.ok().map(|opened| opened.last_zxid)
 }
 
 #[test]
@@ -164,11 +174,11 @@ fn the_copy_does_not_revive_a_log_that_a_later_leader_has_truncated() {
     killed.put(&path(names::CURRENT_EPOCH), b"3");
     let disk = lose_log(killed);
     disk.crash();
-    assert!(check_log_copies(&shared(&disk), &directories()).unwrap());
+    assert_eq!(dry_run(&disk), Some(LAST));
     assert_eq!(last(&disk.fork()), LAST);
 
     disk.put(&path(names::CURRENT_EPOCH), b"4");
-    assert!(check_log_copies(&shared(&disk), &directories()).is_err());
+    assert!(dry_run(&disk).is_none());
     for _ in 0..2 {
         let error = open(&disk).err().expect("a refusal").to_string();
         assert!(error.contains("may have truncated"), "{error}");

@@ -167,8 +167,10 @@ pub struct DurableState {
     pub standing: Standing,
     /// Whether the operator has created the file `initialize` or set `db.autocreate=true`. A server
     /// with a new data directory then helps to elect a leader although a voter is missing
-    /// (`newcomer-waits`).
+    /// (`newcomer-waits`, `founded-by-all-voters`).
     pub is_allowed_by_operator: bool,
+    /// Whether the other voters were a quorum without this server when it last served.
+    pub had_other_quorum: bool,
     /// The tree does not match the history, because a log is missing or digests differ. Only a
     /// snapshot repairs it.
     pub has_diverged: bool,

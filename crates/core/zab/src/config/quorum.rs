@@ -80,6 +80,14 @@ impl Quorum {
         }
     }
 
+    /// Returns whether these voters can commit without the others. With an oracle, one of two
+    /// voters can.
+    pub fn can_commit(&self, in_favour: impl Fn(Sid) -> bool, has_oracle: bool) -> bool {
+        let may_be_granted = has_oracle && self.has_two_voters();
+        self.is_reached(&in_favour)
+            || (may_be_granted && self.voters().iter().any(|sid| in_favour(*sid)))
+    }
+
     /// Whether the server has a vote.
     pub fn is_voter(&self, sid: Sid) -> bool {
         self.voters().contains(&sid)

@@ -197,6 +197,14 @@ impl MembershipRecord {
         self.superseded.drain(..surplus);
     }
 
+    /// Returns whether `files` are from before this record: it knows them as superseded, or an
+    /// ensemble has given them a lower version.
+    pub fn outdates(&self, files: &Config) -> bool {
+        let is_lower = (MIN_ASSIGNED_VERSION..self.active.version).contains(&files.version);
+        let is_known = self.superseded.contains(&checksum_of(&files.to_text()));
+        is_lower || (is_known && files.version < self.active.version)
+    }
+
     /// Returns whether the configuration was active, and its transaction therefore committed, even
     /// if the history here ends before it.
     pub fn was_active(&self, config: &Config) -> bool {

@@ -156,6 +156,7 @@ impl Election {
             if self.has_follower_quorum(Tally::Round, &vote)
                 && self.can_lead(Tally::Round, &vote)
                 && self.rival_of(&vote).is_none()
+                && self.missing_founders(&vote).next().is_none()
             {
                 self.decide(final_vote);
                 return;
@@ -163,6 +164,10 @@ impl Election {
         }
 
         self.records.get_mut(from).decided = Some(vote);
+        if self.missing_founders(&vote).next().is_some() {
+            return;
+        }
+
         // Two leaders are joined on their own word, without a quorum of followers: a designated
         // one, and one that this server retries after failing to reach it. If the latter runs
         // ZooKeeper, it stays LEADING for `initLimit`, and may have no quorum until this server
@@ -202,6 +207,7 @@ impl Election {
             && vote.leader != self.me
             && self.voters.contains(&vote.leader)
             && self.exclusions.may_join(&vote)
+            && self.missing_founders(&vote).next().is_none()
         {
             self.round = vote.election_epoch;
             self.decide(Vote { state: PeerState::Looking, version: 0, ..vote });

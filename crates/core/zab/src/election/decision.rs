@@ -6,7 +6,6 @@ use super::{Election, ElectionOutput, Phase, vote_of};
 use crate::config::quorum::Sid;
 use crate::wire::notification::Notification;
 use crate::wire::vote::{PeerState, Vote};
-use oxkeeper_proto::Zxid;
 
 impl Election {
     /// Decides without a further wait if this server would lead and every voter agrees, is
@@ -122,8 +121,8 @@ impl Election {
         self.has_follower_quorum(Tally::Round, vote)
             && may_win
             && self.rival_of(vote).is_none()
-            && !(self.has_unheard_voter && vote.is_for_empty_server())
-            && bootstrap_rule.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
+            && self.missing_founders(vote).next().is_none()
+            && bootstrap_rule.is_none_or(|rule| rule.allows(agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
@@ -132,8 +131,27 @@ impl Election {
     }
 
     /// Returns whether a new server would found an ensemble with this vote, instead of joining one.
-    pub(crate) fn is_bootstrap_vote(&self, vote: &Vote) -> bool {
+    fn is_bootstrap_vote(&self, vote: &Vote) -> bool {
         vote.peer_epoch <= self.candidate.epoch
+    }
+
+    /// Returns the voters without which this vote must not found an empty ensemble
+    /// (`founded-by-all-voters`).
+    pub(crate) fn missing_founders(&self, vote: &Vote) -> impl Iterator<Item = Sid> {
+        // An established leader announces its own epoch, but keeps the zxid of its election. So
+        // only epoch 0 shows that a leader has no ensemble yet.
+        let is_new = match vote.state {
+            PeerState::Looking => self.is_bootstrap_vote(vote),
+            _ => vote.peer_epoch == 0,
+        };
+        let awaited = if is_new && vote.zxid == 0 { &self.awaited_voters[..] } else { &[] };
+
+        // A voter that has stopped since its vote may come back with its disk mounted.
+        let supports = move |sid: Sid| {
+            (self.agrees(Tally::Round, sid, vote) || self.agrees(Tally::Decided, sid, vote))
+                && !self.is_disconnected(sid)
+        };
+        awaited.iter().copied().filter(move |sid| *sid != self.me && !supports(*sid))
     }
 
     /// Returns whether a quorum of the active configuration has decided for this vote. Java also

@@ -33,9 +33,6 @@ pub enum Obstacle {
     /// This server has a new data directory, and the given voter belongs to an ensemble in a later
     /// epoch than the elected leader's (`newcomer-waits`).
     VoterInLaterEpoch(Sid),
-    /// This server is empty, and the given voter accepts election connections but has sent no vote
-    /// (`unheard-voter-is-awaited`).
-    UnheardVoter(Sid),
     /// This server has lost transactions, and has no vote (`gap-has-no-vote`).
     Gap,
     /// A quorum needs this other voter, whose vote does not count because that voter is new or has
@@ -108,8 +105,7 @@ impl Obstacle {
             | Self::VoterInLaterEpoch(_)
             | Self::Restored { .. }
             | Self::OtherList { .. } => None,
-            Self::UnheardVoter(sid)
-            | Self::VoteUncounted(sid)
+            Self::VoteUncounted(sid)
             | Self::LeaderLacksCommits { leader: sid, .. }
             | Self::AcceptedLaterEpoch { leader: sid, .. }
             | Self::Unreachable(sid)
@@ -128,10 +124,6 @@ impl Obstacle {
             Self::VoterInLaterEpoch(sid) => format!(
                 "this server's vote does not count: its data directory is new, and server {sid} \
                  already belongs to an ensemble in a later epoch"
-            ),
-            Self::UnheardVoter(sid) => format!(
-                "this server is empty and founds no ensemble: server {sid} accepts election \
-                 connections but has sent no vote, so it may belong to a running ensemble"
             ),
             Self::Gap => "this server has lost transactions, so it cannot vote and waits for the \
                  others to elect a leader"
@@ -192,13 +184,6 @@ impl Obstacle {
                 "compare the server list (the server.N lines) of this server with that of server \
                  {sid}. To join its ensemble, list all voters, {DISCARD}. To found another \
                  ensemble, remove server {sid} from the list, and restart this server"
-            ),
-            Self::UnheardVoter(sid) => format!(
-                "if server {sid} runs, check that its server.N lines have this server's address, \
-                 and that both have the same quorum TLS and SASL options; stop the empty servers \
-                 while you restart it. If a proxy accepts for it, start server {sid}. Only to \
-                 found a new ensemble without it: {INITIALIZE} of each empty server, and restart \
-                 them"
             ),
             Self::Gap => format!(
                 "start all other voters, and check that the disk of dataLogDir is mounted. \

@@ -1,13 +1,13 @@
-//! Decides which new servers may found an ensemble (`no-second-ensemble`).
+//! Decides which new servers may found an ensemble.
 //!
 //! Empty servers cannot tell a first start from the loss of their volumes, after which any absent
 //! voter may have the only copy of the data. So they wait for all voters, without a limit unless
-//! `oxkeeper.bootstrapTimeoutMs` sets one.
+//! `oxkeeper.bootstrapTimeoutMs` sets one (`founded-by-all-voters`).
 //!
-//! Nor can they tell a first start from a scale-up, however long they wait. An existing ensemble
-//! would consist of the first few listed servers, so the absent servers must not be a majority of
-//! any shorter prefix of the list. The first server alone is such a prefix, so it must always be
-//! present.
+//! With `oxkeeper.autoReconfig`, a second rule applies (`no-second-ensemble`). New servers cannot
+//! tell a first start from a scale-up, however long they wait. An existing ensemble would consist
+//! of the first few listed servers, so the absent servers must not be a majority of any shorter
+//! prefix of the list. The first server alone is such a prefix, so it must always be present.
 //!
 //! With five or more servers, a quorum that includes the first server is not always enough. For
 //! example, 1, 4 and 5 may not found an ensemble: 2 and 3 could be the majority of an existing
@@ -16,32 +16,22 @@
 use crate::config::options::PeerOptions;
 use crate::config::quorum::Sid;
 use crate::membership::Wait;
-use oxkeeper_proto::{Zxid, mutant};
+use oxkeeper_proto::mutant;
 
-/// The rule for a server that has never been part of an ensemble.
+/// The rule of `oxkeeper.autoReconfig` for a server that has never been part of an ensemble.
 #[derive(Clone, Debug)]
 pub(crate) struct BootstrapRule {
     /// The listed voters, by ascending id.
     pub listed: Vec<Sid>,
     /// Servers that are known not to run, and so cannot have a second leader.
     pub stopped: Vec<Sid>,
-    /// Whether the bootstrap timeout is still running.
-    pub is_waiting: bool,
 }
 
 impl BootstrapRule {
-    /// Returns whether a leader with this last zxid needs every listed voter.
-    pub(crate) fn needs_all_voters(&self, last: Zxid) -> bool {
-        self.is_waiting && last == Zxid::ZERO
-    }
-
-    /// Returns whether these servers may found an ensemble whose history ends with `last`.
-    pub(crate) fn allows(&self, last: Zxid, is_present: impl Fn(Sid) -> bool) -> bool {
+    /// Returns whether these servers may found an ensemble.
+    pub(crate) fn allows(&self, is_present: impl Fn(Sid) -> bool) -> bool {
         if mutant!(FounderNotAwaited) {
             return true;
-        }
-        if self.needs_all_voters(last) {
-            return self.listed.iter().all(|sid| is_present(*sid));
         }
 
         // An absent server may be running in an existing ensemble, unless it is known to be
@@ -67,10 +57,10 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Starts the timeout. Returns `None` without `oxkeeper.autoReconfig`, or if the timeout is 0.
+    /// Starts the timeout. Returns `None` if it is 0.
     pub(crate) fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
         let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
-        (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {
+        (timeout_ms > 0).then(|| Self {
             until_ms: now_ms.saturating_add(timeout_ms),
             quiet_until_ms: now_ms + options.tick_ms,
             logged: None,

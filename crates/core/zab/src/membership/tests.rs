@@ -194,17 +194,10 @@ fn bootstrap_waits_if_a_smaller_ensemble_may_already_exist() {
         ("1234567", "1267", "", false),
         ("1234567", "1357", "", true),
     ] {
-        let bootstrap_rule = BootstrapRule {
-            listed: ids(listed).collect(),
-            stopped: ids(stopped).collect(),
-            is_waiting: false,
-        };
+        let bootstrap_rule =
+            BootstrapRule { listed: ids(listed).collect(), stopped: ids(stopped).collect() };
         let is_present = |sid| ids(present).any(|other| other == sid);
-        assert_eq!(
-            bootstrap_rule.allows(oxkeeper_proto::Zxid::ZERO, is_present),
-            is_allowed,
-            "{present} of {listed}"
-        );
+        assert_eq!(bootstrap_rule.allows(is_present), is_allowed, "{present} of {listed}");
     }
 }
 

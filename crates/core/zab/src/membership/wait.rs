@@ -1,4 +1,4 @@
-//! Why `oxkeeper.autoReconfig` holds a server back, with the texts for the health check.
+//! Why a first start or `oxkeeper.autoReconfig` holds a server back, with the texts for the health check.
 
 use crate::config::quorum::Sid;
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 pub enum Wait {
     /// The server has no data, and waits for all listed voters.
     Bootstrap {
-        /// The voters that take no part in the election.
+        /// The voters that do not support its candidate.
         absent: BTreeSet<Sid>,
         /// `oxkeeper.bootstrapTimeoutMs`; `None` for no limit.
         timeout_ms: Option<u64>,
@@ -45,11 +45,14 @@ impl Wait {
         const DNS: &str = "wait until cached DNS entries expire. If this persists, check that the \
                            host in this server's server.N line resolves to this server, and that \
                            firewalls allow its election port";
-        const START_ALL: &str = "start all listed servers, and check the network between them. To \
-                                 found an ensemble without the missing servers and their data, \
-                                 create the empty file `initialize` in dataLogDir (default: \
-                                 dataDir) of the others and restart them, or restart them with \
-                                 db.autocreate=true and remove that option afterwards";
+        const START_ALL: &str = "start all listed servers. If they run, check their health, the \
+                                 network, and that all have the same server list and quorum TLS \
+                                 and SASL options. Only to found an ensemble without the missing \
+                                 servers: create the empty file `initialize` in dataLogDir \
+                                 (default: dataDir) of the others and restart them, or restart \
+                                 them with db.autocreate=true and remove that option afterwards. \
+                                 The new ensemble then lacks any data that the missing servers \
+                                 have, and they cannot join with it";
         match self {
             Self::Bootstrap { absent, timeout_ms } => (
                 format!(
@@ -61,10 +64,7 @@ impl Wait {
                         None => "without a time limit".to_owned(),
                     }
                 ),
-                format!(
-                    "{START_ALL}. With oxkeeper.bootstrapTimeoutMs, a majority that includes the \
-                     first listed server does so after that time"
-                ),
+                START_ALL.to_owned(),
             ),
             Self::Founder(first) => (
                 format!(

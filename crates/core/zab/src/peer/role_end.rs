@@ -21,6 +21,11 @@ impl Peer {
         let split_pause_ms = self.record_failed_leader(now_ms, reason);
         let pause_ms = self.prepare_next_election(reason).max(split_pause_ms);
         self.record_role_end(now_ms);
+        if self.is_serving() {
+            self.shared.had_other_quorum = self.shared.has_other_quorum();
+            self.shared.has_served = true;
+            self.shared.empty_voters = None;
+        }
 
         self.close_connections();
         self.detector.end_role();

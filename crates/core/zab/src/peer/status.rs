@@ -111,6 +111,15 @@ impl Peer {
         &self.shared.leases
     }
 
+    /// Returns whether the other voters were a quorum without this server when it last served;
+    /// `None` if it has not served since its start (`member-does-not-serve-alone`).
+    pub fn had_other_quorum(&self) -> Option<bool> {
+        if self.is_serving() {
+            return Some(self.shared.has_other_quorum());
+        }
+        self.shared.has_served.then_some(self.shared.had_other_quorum)
+    }
+
     /// Whether clients can be served: by an established leader, or by a learner that is up to date.
     pub fn is_serving(&self) -> bool {
         match &self.state {

@@ -45,7 +45,7 @@ impl Peer {
         let has_gap = state == DataState::Gap;
         let candidate = Candidate { zxid: vote.zxid.0, epoch: vote.epoch, has_gap };
 
-        election.bootstrap_rule = self.shared.bootstrap_rule();
+        self.shared.pass_bootstrap_rules(election);
         let successor = self.next_leader.successor;
         election.designate(self.next_leader.designated.take().or(successor));
         if successor == Some(self.shared.me()) {
@@ -124,7 +124,6 @@ impl Peer {
             }
         }
 
-        self.record_heard(now_ms, from);
         self.poll_election(now_ms);
         self.recheck_promise(now_ms);
         self.report_restore();
@@ -137,7 +136,8 @@ impl Peer {
             return;
         }
 
-        self.shared.voter_summary = self.voter_summary();
+        let summary = self.election.as_ref().map(Election::voter_summary);
+        self.shared.voter_summary = summary.unwrap_or_default();
 
         let result = match &mut self.state {
             State::Leading(leading) => {
@@ -218,7 +218,7 @@ impl Peer {
 
         self.count_election(now_ms);
         let Some(election) = &self.election else { return };
-        self.shared.voter_summary = self.voter_summary();
+        self.shared.voter_summary = election.voter_summary();
         let connect_timeout_ms = election.exclusions.connect_timeout_ms();
         let is_successor = self.next_leader.successor.take() == Some(self.shared.me());
 

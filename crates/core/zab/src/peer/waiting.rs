@@ -3,6 +3,7 @@
 use super::{Peer, State};
 use crate::config::quorum::Sid;
 use crate::interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
+use crate::role::lost_disks::PossibleLoss;
 use oxkeeper_proto::{Standing, Zxid};
 use std::collections::BTreeMap;
 
@@ -15,15 +16,6 @@ impl Peer {
             State::Leading(leading) => leading.join_step()?,
             State::Following(following) => following.join_step()?,
         };
-
-        // The role would report this wait as one for a missing voter. During the first tick it is
-        // no obstacle, because the vote is usually on its way.
-        if let Some(voter) = self.awaited_voter() {
-            let is_overdue =
-                self.unheard_voters.is_overdue(voter, now_ms, self.shared.options.tick_ms);
-            let obstacle = is_overdue.then_some(Obstacle::UnheardVoter(voter));
-            return Some(Waiting { step, obstacle });
-        }
 
         let election_obstacle = || {
             let election = self.election.as_ref()?;
@@ -73,6 +65,11 @@ impl Peer {
     /// Returns the restore point of this server if a leader's other data has replaced that state.
     pub fn undone_restore(&self) -> Option<Zxid> {
         self.shared.diagnostics.undone_restore
+    }
+
+    /// Returns the last recovery from lost disks that this server has led.
+    pub fn possible_loss(&self) -> Option<PossibleLoss> {
+        self.shared.diagnostics.possible_loss
     }
 
     /// Returns what blocks the current role, if anything.

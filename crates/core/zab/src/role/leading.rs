@@ -115,6 +115,7 @@ impl Leading {
         };
 
         shared.keeper_features = shared.options.keeper_features;
+        shared.watch_for_empty_voters();
         shared
             .outputs
             .push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));

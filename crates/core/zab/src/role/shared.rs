@@ -3,7 +3,7 @@
 use crate::config::options::{DurableState, PeerOptions};
 use crate::config::quorum::{Quorum, Sid};
 use crate::config::{Config, MemberRole};
-use crate::election::VoterSummary;
+use crate::election::{Election, VoterSummary};
 use crate::history::check::{compare_histories, identifying_epoch_start};
 use crate::history::epochs::Epochs;
 use crate::history::restore::bumped_epoch;
@@ -15,6 +15,7 @@ use crate::interface::waiting::{JoiningServer, Obstacle};
 use crate::lease::state::Leases;
 use crate::membership::{Bootstrap, BootstrapRule};
 use crate::role::dispute::Dispute;
+use crate::role::lost_disks::{EmptyVoters, PossibleLoss};
 use crate::role::old_learners::FailingLearners;
 use crate::role::session_key::SessionKeyState;
 use crate::timers::{HANDSHAKE_ROUND_TRIPS, stalled_link_ticks};
@@ -64,6 +65,12 @@ pub(crate) struct Shared {
     had_restore_point: bool,
     /// See [`DurableState::wall_offset_ms`].
     wall_offset_ms: i64,
+    /// Whether the other voters were a quorum without this server when it last served.
+    pub had_other_quorum: bool,
+    /// Whether it has served since its start.
+    pub has_served: bool,
+    /// Set from its election as leader until the end of the next role in which it serves.
+    pub empty_voters: Option<EmptyVoters>,
     /// Set while the bootstrap timeout is running.
     pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
@@ -105,6 +112,8 @@ pub(crate) struct Diagnostics {
     pub last_incompatible_txn: Option<Zxid>,
     /// See [`crate::Peer::undone_restore`].
     pub undone_restore: Option<Zxid>,
+    /// See [`crate::Peer::possible_loss`].
+    pub possible_loss: Option<PossibleLoss>,
 }
 
 impl Shared {
@@ -136,6 +145,9 @@ impl Shared {
             before_truncation: None,
             standing: durable.standing,
             is_allowed_by_operator: durable.is_allowed_by_operator,
+            had_other_quorum: durable.had_other_quorum,
+            has_served: false,
+            empty_voters: None,
             bootstrap: None,
             voter_summary: VoterSummary::default(),
             has_diverged: durable.has_diverged,
@@ -367,25 +379,43 @@ impl Shared {
     pub(crate) fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.proposed.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
-            && self
-                .bootstrap_rule()
-                .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
+            && self.bootstrap_rule().is_none_or(|rule| rule.allows(&in_favour))
+    }
+
+    /// Returns whether the other voters can commit without this server, now or once the proposed
+    /// configuration is active.
+    pub(crate) fn has_other_quorum(&self) -> bool {
+        let mut quorums = [&self.quorum].into_iter().chain(self.proposed.iter().map(|it| &it.1));
+        quorums.any(|quorum| quorum.can_commit(|sid| sid != self.me(), self.oracle.is_some()))
+    }
+
+    /// Returns whether the rules for founding an ensemble apply to this server.
+    pub(crate) fn is_founder(&self) -> bool {
+        // A server counts as a member from its first epoch on, even if that epoch's leader was
+        // never established. With `oxkeeper.autoReconfig`, the list may have changed since, so a
+        // configuration version or a transaction must prove that an ensemble was really founded.
+        let is_proven = self.options.listed_voters.is_none()
+            || self.config.version != 0
+            || self.history.last_logged() != Zxid::ZERO;
+        !(self.is_allowed_by_operator || (self.was_member() && is_proven))
+    }
+
+    /// Tells the election what it needs to found an ensemble.
+    pub(crate) fn pass_bootstrap_rules(&self, election: &mut Election) {
+        election.bootstrap_rule = self.bootstrap_rule();
+
+        // An observer founds nothing.
+        let is_waiting = self.bootstrap.is_some() && self.is_founder() && !self.is_observer();
+        election.awaited_voters = match &self.options.listed_voters {
+            _ if !is_waiting || mutant!(EmptyMajorityFounds) => Vec::new(),
+            Some(listed) => listed.clone(),
+            None => self.config.voters().collect(),
+        };
     }
 
     /// Returns the additional rule for the quorums of a new server (`no-second-ensemble`).
     pub(crate) fn bootstrap_rule(&self) -> Option<BootstrapRule> {
-        // A server counts as a member from its first epoch on, even if that epoch's leader was
-        // never established. Only a configuration version or a transaction proves that an ensemble
-        // was really founded.
-        let is_founded = || {
-            self.was_member()
-                && (self.config.version != 0 || self.history.last_logged() != Zxid::ZERO)
-        };
-        let listed = self
-            .options
-            .listed_voters
-            .as_ref()
-            .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
+        let listed = self.options.listed_voters.as_ref().filter(|_| self.is_founder())?;
 
         // Without a size file, a server that has refused a connection counts as stopped and is not
         // waited for, because ZooKeeper allows a first start with a minority stopped. An
@@ -397,7 +427,6 @@ impl Shared {
         Some(BootstrapRule {
             listed: listed.clone(),
             stopped: listed.iter().copied().filter(is_stopped).collect(),
-            is_waiting: self.bootstrap.is_some(),
         })
     }
 

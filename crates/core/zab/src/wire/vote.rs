@@ -70,11 +70,6 @@ impl Vote {
                 || self.peer_epoch == other.peer_epoch)
     }
 
-    /// Returns whether the candidate has no transactions, and has never been part of an ensemble.
-    pub(crate) fn is_for_empty_server(&self) -> bool {
-        self.peer_epoch == 0 && self.zxid == 0
-    }
-
     /// The key by which votes are ordered: the candidate's epoch, its last zxid, and its id.
     pub fn rank(&self) -> (i64, i64, Sid) {
         (self.peer_epoch, self.zxid, self.leader)

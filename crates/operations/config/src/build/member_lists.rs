@@ -5,7 +5,7 @@ use std::path::Path;
 
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::names::{MEMBERS, VERSION_DIRECTORY};
-use oxkeeper_zab::{Config, MembershipRecord, Sid};
+use oxkeeper_zab::{Config, KnownConfigs, MembershipRecord, Sid};
 
 use super::Loader;
 use crate::{Failure, dynamic, message_text, rows};
@@ -78,5 +78,34 @@ impl Loader {
         } else {
             files
         }
+    }
+
+    /// Returns whether `members`, with which the server starts, have it as their only voter by a
+    /// deliberate step. Lines that are missing from zoo.cfg are no such step.
+    pub(super) fn is_alone_on_purpose(
+        &self,
+        members: &Config,
+        my_id: Option<i64>,
+        data_dir: &Path,
+    ) -> bool {
+        let voters: Vec<Sid> = members.voters().collect();
+        let [voter] = voters[..] else { return false };
+        if my_id.is_some_and(|id| Sid(id) != voter) {
+            return false;
+        }
+
+        // Under `oxkeeper.autoReconfig`, the record outranks the list unless that is safe.
+        let is_recorded =
+            |known: &KnownConfigs| known.is_from_record && known.copy.was_active(members);
+        if self.get(rows::AUTO_RECONFIG) || self.known_configs.as_ref().is_some_and(is_recorded) {
+            return true;
+        }
+
+        // A reconfiguration or an operator has written a dynamic file, unless zoo.cfg names one from
+        // before the ensemble grew.
+        let path = data_dir.join("version-2").join(MembershipRecord::NAME);
+        self.dynamic_file.is_some()
+            && !matches!(dynamic::read_recorded_membership(&path),
+                Stored::Valid(record) if record.outdates(members))
     }
 }

@@ -63,12 +63,11 @@ impl Loader {
     /// Warns about options that need `oxkeeper.autoReconfig` if that is off.
     pub(super) fn check_membership_options(&mut self) {
         let is_used = self.is_set_explicitly(rows::ENSEMBLE_SIZE_FILE)
-            || self.is_set_explicitly(rows::DISCARD_MEMBERSHIP)
-            || self.is_set_explicitly(rows::BOOTSTRAP_TIMEOUT);
+            || self.is_set_explicitly(rows::DISCARD_MEMBERSHIP);
         if is_used && !self.get(rows::AUTO_RECONFIG) {
             self.warn(format!(
-                "{}: oxkeeper.bootstrapTimeoutMs, oxkeeper.ensembleSizeFile and \
-                 oxkeeper.discardMembership have no effect without oxkeeper.autoReconfig=true",
+                "{}: oxkeeper.ensembleSizeFile and oxkeeper.discardMembership have no effect \
+                 without oxkeeper.autoReconfig=true",
                 self.file.display()
             ));
         }

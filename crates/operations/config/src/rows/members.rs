@@ -149,13 +149,13 @@ options! {
         status: EnsembleOnly(ByKey),
     }
 
-    /// With `oxkeeper.autoReconfig`, how long after its start an empty server waits for all listed
-    /// voters, one of which may have the data. By default it waits without a limit, and 0 disables
-    /// the wait. After a limit, a majority may found an empty ensemble, even if the missing server
-    /// has the only copy of the data. (Oxkeeper only.)
-    "oxkeeper.bootstrapTimeoutMs" as BOOTSTRAP_TIMEOUT: i64 => {
-        scope: File, kind: Int { min: -1, max: i32::MAX as i64 }, default: "-1", unit: "ms",
-        status: EnsembleOnly(Set(|m, v| m.bootstrap_timeout_ms = u64::try_from(v.int()).ok())),
+    /// How long after its start an empty server waits for all voters, one of which may have the
+    /// data: -1 for no limit, or 0 for no wait. After a limit, a majority may found an empty
+    /// ensemble, even if the missing server has the only copy of the data. The default is -1, or 0
+    /// if all voters have loopback addresses and `oxkeeper.autoReconfig` is off. (Oxkeeper only.)
+    "oxkeeper.bootstrapTimeoutMs" => {
+        scope: File, kind: Int { min: -1, max: i32::MAX as i64 }, unit: "ms",
+        status: EnsembleOnly(Set(|m, v| m.bootstrap_timeout_ms = Some(v.int()))),
     }
 
     /// With `oxkeeper.autoReconfig`, a file with the wanted number of voters, read four times a

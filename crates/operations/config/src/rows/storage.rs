@@ -70,9 +70,9 @@ options! {
 
     /// Unless this is false, an empty data directory gets an empty database. `true` also overrides
     /// the [checks for lost data](../runbooks/cannot-join.md#missing-data) at every start: a member
-    /// with an empty data directory votes without waiting for missing or unheard
-    /// voters, as in ZooKeeper. That can lose acknowledged writes or found a second ensemble, so
-    /// `preflight` and the health check `autocreate` warn while it is true.
+    /// with an empty data directory votes without waiting for missing voters, and a former member
+    /// may serve alone, as in ZooKeeper. That can lose acknowledged writes or found a second
+    /// ensemble, so `preflight` and the health check `autocreate` warn while it is true.
     "db.autocreate" as DB_AUTOCREATE: Option<bool> => {
         scope: FileOrProperty, kind: Bool,
         status: Supported(ByKey),

@@ -156,8 +156,7 @@ impl Backup {
         // truncation is followed by a new epoch, so it is ruled out if the next new file is in the
         // same epoch.
         let is_copied = |(_, name): &(Zxid, String)| {
-            size_and_mtime(&self.source.snapshots().join(name))
-                == size_and_mtime(&self.target.join(name))
+            size_and_mtime(&self.source_snapshot(name)) == size_and_mtime(&self.target.join(name))
         };
         let is_unchanged = (snapshots.is_empty()
             || snapshots.iter().any(is_copied)
@@ -170,10 +169,11 @@ impl Backup {
     /// the corruption in an earlier log of the source.
     fn is_salvaged(&mut self, zxid: Zxid, source_logs: &[Zxid]) -> Result<bool, Failure> {
         let Some(origin) = source_logs.iter().rfind(|log| **log < zxid) else { return Ok(false) };
+        let origin = self.source_log(*origin);
         let copied_log = self.logs.get_mut(&zxid).expect("a log of the target");
 
         if copied_log.is_salvaged.is_none() {
-            let origin = inspect_source(&self.source.logs().join(names::log_name(*origin)), None)?;
+            let origin = inspect_source(&origin, None)?;
             let is_salvaged =
                 origin.is_some_and(|it| it.resumed.is_some() && it.last >= Some(zxid));
             copied_log.is_salvaged = Some(is_salvaged);
@@ -191,7 +191,7 @@ impl Backup {
         pass: &mut Pass,
     ) -> Result<CommonPrefix, Failure> {
         let name = names::log_name(zxid);
-        let path = self.source.logs().join(&name);
+        let path = self.source_log(zxid);
         let read_error = |error: io::Error| Failure::of_file(&path, &error);
         let copied_log = &self.logs[&zxid];
         let Some((_, mtime)) = size_and_mtime(&path) else { return Ok(CommonPrefix::Purged) };

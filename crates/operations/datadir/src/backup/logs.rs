@@ -114,7 +114,7 @@ impl Backup {
         pass: &mut Pass,
         progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
-        let path = self.source.logs().join(names::log_name(zxid));
+        let path = self.source_log(zxid);
         let read_error = |error: io::Error| Failure::of_file(&path, &error);
         let mtime = match fs::metadata(&path).and_then(|metadata| metadata.modified()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -234,7 +234,7 @@ impl Backup {
             return Ok(());
         }
 
-        let path = self.source.logs().join(names::log_name(zxid));
+        let path = self.source_log(zxid);
         let Some(source) = self.open_source(&path)? else { return Ok(()) };
         if !self.logs.contains_key(&first) {
             self.create_log(first, pass)?;

@@ -83,7 +83,7 @@ impl Backup {
                 .rest
                 .is_some_and(|(_, first)| reaches(base, first) && self.logs.contains_key(&first));
             if base < log.last && !is_salvaged {
-                let path = self.source.logs().join(names::log_name(*zxid));
+                let path = self.source_log(*zxid);
                 let reason =
                     format!("{} is corrupt, and no later snapshot replaces it", path.display());
                 return Err(Refusal::new(format!("{reason}. {REMEDY}"), last));

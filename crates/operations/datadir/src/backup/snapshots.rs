@@ -36,7 +36,7 @@ impl Backup {
         let wanted = found
             .into_iter()
             .rev()
-            .filter(|(_, name)| self.may_be_complete(&directory.join(name), name));
+            .filter(|(_, name)| self.may_be_complete(&self.source_snapshot(name), name));
         Ok(wanted.take(retain.unwrap_or(usize::MAX)).collect())
     }
 
@@ -57,8 +57,9 @@ impl Backup {
         let directory = self.source.snapshots();
         self.snapshots
             .retain(|name, copied| size_and_mtime(&self.target.join(name)) == copied.copy);
-        self.corrupt_snapshots
-            .retain(|name, state| size_and_mtime(&directory.join(name)) == Some(*state));
+        self.corrupt_snapshots.retain(|name, state| {
+            size_and_mtime(&self.view.stored_path(&directory.join(name))) == Some(*state)
+        });
 
         // Copy the newest snapshot first, because a new backup is useful as soon as it has that
         // one.
@@ -68,7 +69,7 @@ impl Backup {
             if Some(verified_count) == retain {
                 break;
             }
-            let path = directory.join(name);
+            let path = self.source_snapshot(name);
             let Some(state) = size_and_mtime(&path) else { continue };
 
             if self.may_be_complete(&path, name)
@@ -106,7 +107,7 @@ impl Backup {
         };
 
         if !is_copied {
-            let source = self.source.snapshots().join(name);
+            let source = self.source_snapshot(name);
             let temporary = self.target.join(format!("{}{name}", names::TEMPORARY_PREFIX));
             let (_, mtime) = state;
             if !copy_snapshot(self.copies, &source, &temporary, mtime, progress)?
@@ -134,7 +135,7 @@ impl Backup {
         is_newest: bool,
         pass: &mut Pass,
     ) {
-        let path = self.source.snapshots().join(name);
+        let path = self.source_snapshot(name);
         let looks_complete = snapshot::looks_complete(&self.disk, &path);
         let is_incomplete = matches!(looks_complete, Ok(false));
         // A compressed snapshot looks complete from its first bytes on.

@@ -9,6 +9,8 @@ use oxkeeper_store::{Directories, RealDisk, names};
 pub struct Survivor {
     /// Its `dataDir` and `dataLogDir`.
     pub directories: Directories,
+    /// The number in `currentEpoch`.
+    current: Option<i64>,
     record: Option<EpochRecord>,
 }
 
@@ -18,15 +20,21 @@ impl Survivor {
         let disk = RealDisk::shared();
         let directory = state_directory(from);
         let read_epoch = |name| read_if_valid(&disk, &directory.join(name), parse_epoch);
-        read_epoch(names::ACCEPTED_EPOCH).or(read_epoch(names::CURRENT_EPOCH))?;
+        let current = read_epoch(names::CURRENT_EPOCH);
+        current.or(read_epoch(names::ACCEPTED_EPOCH))?;
 
         let record = read_if_valid(&disk, &directory.join(names::EPOCH_RECORD), EpochRecord::parse);
-        Some(Self { directories: server_directories(from), record })
+        Some(Self { directories: server_directories(from), current, record })
     }
 
     /// Returns whether only ZooKeeper has written the epoch files.
     pub(super) fn is_of_zookeeper(&self) -> bool {
         self.record.is_none()
+    }
+
+    /// Returns whether a discard has begun, and the member has not synchronised since.
+    pub(super) fn is_discarded(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.is_discarded_at(self.current))
     }
 
     /// Returns a note if the member had a digest mismatch that no later digest has cleared.

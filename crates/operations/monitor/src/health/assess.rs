@@ -15,6 +15,7 @@ pub(super) mod former_member;
 mod joining;
 mod lag;
 mod limits;
+mod lost_disks;
 mod members;
 mod membership;
 mod non_voter;
@@ -129,6 +130,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(digest_dispute::finding(facts));
     drafts.extend(replaced_data::finding(facts));
     drafts.extend(facts.undone_restore.map(replaced_data::undone_restore));
+    drafts.extend(lost_disks::finding(facts));
     drafts.extend(facts.former_member_id.map(former_member::finding));
     drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));
     drafts.extend(facts.connection_limits.iter().map(connections::finding));

@@ -104,6 +104,8 @@ pub struct Facts {
     pub replaced_data: Option<ReplacedData>,
     /// The restore point of this server, if a leader's other data has replaced that state.
     pub undone_restore: Option<Zxid>,
+    /// The last recovery from lost disks that this server has led.
+    pub possible_loss: Option<oxkeeper_zab::PossibleLoss>,
     /// Whether every voter has been heard, and too few of them have data to elect a leader.
     pub has_too_few_with_data: bool,
     /// The connection limits that refuse clients.

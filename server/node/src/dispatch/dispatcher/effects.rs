@@ -125,6 +125,8 @@ impl Effects for CoreEffects<'_> {
     fn config_step(&mut self, step: ConfigStep) {
         self.dispatcher.links().submit(Task::Config(step.clone()));
         self.log.push(LogWork::Config(step));
+        // `oxkeeper.epochs` says whether the other voters are a quorum.
+        self.dispatcher.request_file_check();
     }
 
     fn save_session_key(&mut self, record: KeyRecord) {

@@ -88,7 +88,7 @@ impl ElectionLinks {
         for event in self.dialer.take_events() {
             match event {
                 DialEvent::Connected(dialled) => {
-                    self.record_port(dialled.to, true);
+                    self.record_dial(dialled.to);
                     self.on_connected(registry, dialled, now_ms);
                 }
                 DialEvent::NotResolved { to, error } => {
@@ -103,7 +103,7 @@ impl ElectionLinks {
                     self.warn_unreachable(to, address, &reason.to_string(), now_ms)
                 }
                 DialEvent::Unreachable { to } => {
-                    self.record_port(to, false);
+                    self.record_dial(to);
                     // The server is down, and may restart with corrected credentials. So forget the
                     // backoff from its earlier authentication failures.
                     self.remotes.entry(to).and_modify(Remote::reset_backoff);
@@ -113,14 +113,9 @@ impl ElectionLinks {
         }
     }
 
-    /// Records the outcome of a dial, and reports it if it differs from the last one.
-    fn record_port(&mut self, sid: Sid, is_accepting: bool) {
-        let Some(remote) = self.remotes.get_mut(&sid) else { return };
-        remote.is_dial_needed = false;
-        let was_accepting = std::mem::replace(&mut remote.is_accepting, is_accepting);
-        if was_accepting != is_accepting && self.members.contains_key(&sid) {
-            self.port_changes.insert(sid, is_accepting);
-        }
+    /// Records that a dial has ended, whatever its outcome.
+    fn record_dial(&mut self, sid: Sid) {
+        self.remotes.entry(sid).and_modify(|remote| remote.is_dial_needed = false);
     }
 
     pub(super) fn warn_unreachable(

@@ -17,8 +17,6 @@ pub(super) struct Remote {
     pub last_sent: Option<Notification>,
     /// The one open connection.
     pub link: Option<Token>,
-    /// Whether the last dial has made a TCP connection, whatever became of it.
-    pub is_accepting: bool,
     /// When to dial the server again; `None` if no attempt is scheduled.
     pub redial_at_ms: Option<u64>,
     pub idle_dials: IdleDials,

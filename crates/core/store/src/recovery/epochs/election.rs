@@ -26,6 +26,8 @@ pub(super) struct ElectionState {
     pub history: History,
     /// Whether the server has started without an ensemble.
     pub is_standalone: bool,
+    /// See [`EpochFiles::record_other_quorum`].
+    pub had_other_quorum: Option<bool>,
     /// An fsynced file that can become `currentEpoch`, with its epoch. It is a temporary file, or
     /// the announcement.
     prepared: Option<(i64, PathBuf)>,

@@ -216,6 +216,7 @@ fn new_record(
         next,
         is_new: standing == Standing::New,
         is_discarded: false,
+        had_other_quorum: evidence.had_other_quorum && !evidence.role.is_alone(),
         last_committed,
         epoch_starts: matching.map(|record| record.epoch_starts.clone()).unwrap_or_default(),
         is_last_committed_stale: last_committed.is_some()

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::format::epoch_record::{AcceptedMismatch, EpochRecord};
-use crate::recovery::LogSummary;
 use crate::recovery::evidence::{DifferingDigests, StoredEpochs, StoredRecord};
+use crate::recovery::{LogSummary, Seat};
 use oxkeeper_proto::{DataState, Mark, Milestone, MismatchRange, MismatchRun, OwnVote};
 
 /// A valid record has accepted epoch 6 and current epoch 5.
@@ -140,7 +140,7 @@ impl Case {
             Record::OfOtherServer => EpochRecord { server: Some(2), ..whole },
             Record::RanStandalone => EpochRecord { is_new: true, ..whole },
             Record::Restored => whole.restored(5),
-            Record::Discarded => EpochRecord::discarded(PROMISED, 5),
+            Record::Discarded => whole.discarded(PROMISED, 5),
         })
     }
 
@@ -181,6 +181,7 @@ impl Case {
             missing_log: self.has_missing_log.then_some(Zxid::new(5, 8)),
             is_log_directory_unknown: self.is_log_directory_unknown,
             has_own_log_files: false,
+            had_other_quorum: false,
             rescue_snapshots: Vec::new(),
             mixed_logs: None,
         }
@@ -309,7 +310,7 @@ impl Case {
     }
 
     fn judge_member(self) -> MemberVerdict {
-        let evidence = self.evidence(Role::Member { id: Some(1), is_among_voters: true });
+        let evidence = self.evidence(Role::Member { id: Some(1), seat: Seat::AmongVoters });
         match judge(&evidence, self.replay().as_ref(), self.overrides) {
             Ok(Verdict::Member(verdict)) => *verdict,
             other => panic!("{self:?}: {other:?}"),

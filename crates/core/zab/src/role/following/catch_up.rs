@@ -29,7 +29,12 @@ impl Following {
         packet: &Packet,
     ) -> Result<(), RoleEnd> {
         let last = self.common.unwrap_or(shared.history.last_logged());
-        self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
+
+        // A learner asks for a snapshot by reporting zxid 0. If its history is empty, that is also
+        // its last zxid, and asking again would get the same answer.
+        let has_asked_for_all = self.wants_snapshot && self.reported == Zxid::ZERO;
+        self.is_continued =
+            packet.kind != PacketKind::SNAP && self.reported == last && !has_asked_for_all;
 
         // A restored tree need not be the one that the ensemble had at that zxid: the restore may
         // have expired sessions, or used the backup of another ensemble. The leader's vote alone
@@ -61,7 +66,7 @@ impl Following {
 
         match packet.kind {
             PacketKind::DIFF => {
-                if self.reported != last {
+                if !self.is_continued {
                     // This learner has reported zxid 0 to get a snapshot, but the leader sends its
                     // whole history as a DIFF. So start from an empty history.
                     shared.install(Zxid::ZERO, EpochStarts::for_empty_history());

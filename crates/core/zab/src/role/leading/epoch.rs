@@ -91,7 +91,7 @@ impl Leading {
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
-    pub(crate) fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
+    pub(super) fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
@@ -173,10 +173,14 @@ impl Leading {
         // A ZooKeeper learner sends no summary, but its current epoch shows that it has been a
         // member.
         learner.was_member |= learner.summary.is_none() && current > 0;
+        // A learner that wants a snapshot reports zxid 0, so only its summary has the true one.
+        let last = learner.summary.map_or(packet.zxid, |summary| summary.last.zxid);
+        shared.record_learner_data(learner.sid, !learner.was_member && last <= Zxid::ZERO);
         // An old learner must turn protection off before it serves.
         self.update_session_key(now_ms, shared, None);
 
         if self.phase != Phase::Promises {
+            shared.report_empty_quorum(now_ms);
             self.start_pending_catch_ups(now_ms, shared);
             return Ok(());
         }
@@ -271,6 +275,7 @@ impl Leading {
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         self.phase = Phase::CatchingUp { own_step: Some(shared.commit_epoch(self.epoch)) };
         info!("A quorum accepted epoch {:x}; last zxid is {}", self.epoch, self.initial);
+        shared.report_empty_quorum(now_ms);
         self.start_pending_catch_ups(now_ms, shared);
     }
 

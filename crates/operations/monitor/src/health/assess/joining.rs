@@ -77,10 +77,8 @@ fn reasons_for_waiting(
 
     // The obstacle is the reason why the last attempt to join failed, and Zab keeps it across
     // retries. It is not reported if it names a server that may have gone down since, because it
-    // may then be outdated. An unheard voter counts as missing, but that obstacle is up to date.
-    let is_outdated = |obstacle: &Obstacle| {
-        !matches!(obstacle, Obstacle::UnheardVoter(_)) && obstacle.member().is_some_and(may_be_gone)
-    };
+    // may then be outdated.
+    let is_outdated = |obstacle: &Obstacle| obstacle.member().is_some_and(may_be_gone);
     if let Some(obstacle) = obstacle.filter(|obstacle| is_refused || !is_outdated(obstacle)) {
         let remedy = remedy_for(obstacle, &missing, facts.has_too_few_with_data);
         let draft = DraftFinding::new(kind_of(obstacle), severity, obstacle.problem(), remedy);
@@ -153,9 +151,7 @@ fn lapsed_lease(ensemble: &EnsembleFacts) -> Option<DraftFinding> {
 
 fn kind_of(obstacle: Obstacle) -> Kind {
     match obstacle {
-        Obstacle::Newcomer | Obstacle::VoterInLaterEpoch(_) | Obstacle::UnheardVoter(_) => {
-            Kind::VoteWaits
-        }
+        Obstacle::Newcomer | Obstacle::VoterInLaterEpoch(_) => Kind::VoteWaits,
         Obstacle::Gap => Kind::HistoryGap,
         Obstacle::VoteUncounted(_) => Kind::VoteUncounted,
         Obstacle::LeaderLacksCommits { .. } => Kind::HistoryDiffers,

@@ -1,6 +1,6 @@
-//! The health check `membership`: reports what `oxkeeper.autoReconfig` is waiting for. The finding
-//! is a note at first, and becomes a warning or critical if the same wait outlasts its grace
-//! period.
+//! The health check `membership`: reports what an empty server or `oxkeeper.autoReconfig` is
+//! waiting for. The finding is a note at first, and becomes a warning or critical if the same wait
+//! outlasts its grace period.
 
 use super::{DraftFinding, HealthHistory, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, Severity};

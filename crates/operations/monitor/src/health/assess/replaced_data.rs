@@ -8,7 +8,7 @@ use crate::health::{Facts, Kind, Severity};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::Obstacle;
 
-const RETENTION_MS: u64 = 24 * 3_600_000;
+pub(super) const RETENTION_MS: u64 = 24 * 3_600_000;
 /// The message names only this many of the newest files. Without purging, there can be thousands.
 const MAX_NAMED_FILES: usize = 4;
 

@@ -45,6 +45,7 @@ pub(super) fn standalone_facts() -> Facts {
         is_mismatch_recorded: false,
         replaced_data: None,
         undone_restore: None,
+        possible_loss: None,
         has_too_few_with_data: false,
         disk_errors: disk_errors::DiskErrors::default(),
         connection_limits: Vec::new(),
