@@ -136,6 +136,18 @@ impl Ensemble {
         }
     }
 
+    /// Starts a new ensemble with only these members, and waits until they serve.
+    pub fn found_with(&mut self, members: &[usize]) {
+        for &index in members {
+            // Empty servers wait for all voters, except on loopback addresses.
+            let data = self.members[index].server.data_directory();
+            if !self.site.hosts[index].is_loopback() && !data.join("version-2").exists() {
+                fs::write(data.join("initialize"), "").expect("a file");
+            }
+        }
+        self.start_stopped(members);
+    }
+
     /// Starts a new ensemble in which this member leads: a quorum starts first, in which it has the
     /// highest number and therefore wins. The other members follow, except shadows.
     ///
@@ -149,7 +161,7 @@ impl Ensemble {
             leader + 1
         );
         let first: Vec<usize> = (0..helpers).chain([leader]).collect();
-        self.start_stopped(&first);
+        self.found_with(&first);
         assert_eq!(self.wait_for_leader(), leader, "{}", self.modes());
         let waiting =
             if self.plan.observers_are_shadows { self.voters() } else { self.all_members() };

@@ -6,6 +6,7 @@
 //! themselves.
 
 mod elections;
+mod founding;
 mod local_sessions;
 mod mixed;
 mod quorum_options;

@@ -6,6 +6,7 @@ mod data_directories;
 mod drills;
 mod fsync;
 mod full_disk;
+mod interruptions;
 mod large_logs;
 mod lost_data;
 mod snapshot_schedule;

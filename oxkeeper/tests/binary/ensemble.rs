@@ -109,10 +109,6 @@ impl Ensemble {
         self.ports[id - 1].client_address()
     }
 
-    pub(crate) fn election_address(&self, id: usize) -> SocketAddr {
-        SocketAddr::new(self.address(id).ip(), self.ports[id - 1].election)
-    }
-
     /// Waits until the response to a four-letter command contains a text. Returns what follows it.
     pub(crate) fn expect(&self, id: usize, command: &str, text: &str) -> String {
         wait_for(format!("{text:?} in {command} of server {id}"), || {

@@ -14,6 +14,7 @@ mod diagnostics;
 mod edited_members;
 mod ensemble;
 mod first_start;
+mod former_members;
 mod local_users;
 mod manual;
 mod membership_changes;

@@ -46,7 +46,7 @@ fn empty_servers_wait_for_the_one_with_the_data() {
     ensemble.start(1, 3, "");
     ensemble.start(2, 3, "oxkeeper.bootstrapTimeoutMs=300000");
     let rest = ensemble.expect(1, "hlth", "waits for server 3");
-    for text in ["without a time limit", "`initialize`", "With oxkeeper.bootstrapTimeoutMs"] {
+    for text in ["without a time limit", "`initialize`", "lacks any data"] {
         assert!(rest.contains(text), "{rest}");
     }
     assert!(ensemble.expect(2, "hlth", "waits for server 3").contains("until 300 s"));

@@ -226,6 +226,7 @@ fn duplicate_server_id_is_reported() {
     let mut network = Network::new(4);
     // The test reads the console from another address.
     let plan = plan_with(1).line("oxkeeper.console.enabled", "true");
+    let plan = plan.line("oxkeeper.bootstrapTimeoutMs", "0");
     let ensemble = Ensemble::at("health: same number", &plan, network.site());
     let mut cluster = MonitoredEnsemble::unstarted(ensemble);
     cluster.start(&[0, 1]);

@@ -21,6 +21,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
             "failover",
             "role::old_learners",
             "role::dispute",
+            "role::lost_disks",
             "role::session_key",
             "role::shared",
             "role::probe",

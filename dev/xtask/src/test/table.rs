@@ -159,6 +159,7 @@ pub(super) static TABLE: &[Row] = &[
     ignored(release(2, 3), "deployment::upgrade").named("upgrade").needs(&[&JAVA_CLIENTS, &KAZOO, &GO, &C_CLIENT, &PORCUPINE]).with(&[After(PREVIOUS_BUILD), SEQUENTIAL]),
 
     tests(Ci, "ensemble::elections").needs(&[&JAVA]),
+    tests(Ci, "ensemble::founding").needs(&[&NETWORK]),
     tests(Ci, "ensemble::local_sessions").needs(&[&JAVA]).with(&[SEQUENTIAL]),
     ignored(release(1, 1), "ensemble::local_sessions").with(&[Threads(2)]),
     tests(Quick, "ensemble::mixed").containing("oxkeeper_led_by_java39_with_oxkeeper_observer").needs(&[&JDK, &PORCUPINE]).with(&[DebugServer, SEQUENTIAL]),
@@ -237,6 +238,7 @@ pub(super) static TABLE: &[Row] = &[
     ignored(release(2, 6), "storage::drills").with(&[SEQUENTIAL]),
     tests(Ci, "storage::fsync").needs(&[&STRACE]),
     tests(Ci, "storage::full_disk"),
+    tests(Ci, "storage::interruptions").needs(&[&STRACE]),
     tests(Ci, "storage::large_logs").needs(&[&JAVA]),
     ignored(release(2, 2), "storage::large_logs").with(&[SEQUENTIAL]),
     tests(Ci, "storage::lost_data").needs(&[&JAVA]).with(&[Background]),

@@ -1,4 +1,5 @@
-//! Why a first start or `oxkeeper.autoReconfig` holds a server back, with the texts for the health check.
+//! Why a first start or `oxkeeper.autoReconfig` holds a server back, with the texts for the health
+//! check.
 
 use crate::config::quorum::Sid;
 use std::collections::BTreeSet;

@@ -5,8 +5,6 @@
 //! the ensemble serves, and the leader only reports it.
 
 use crate::config::quorum::{Quorum, Sid};
-use crate::role::shared::Shared;
-use log::warn;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
@@ -44,38 +42,22 @@ pub(crate) struct EmptyVoters {
     is_empty: BTreeMap<Sid, bool>,
 }
 
-impl Shared {
-    /// Begins to look for empty voters. Call it when this server is elected.
-    pub(crate) fn watch_for_empty_voters(&mut self) {
-        let last = self.history.last_logged();
-        let is_survivor = self.had_other_quorum && (self.was_member() || last > Zxid::ZERO);
-
-        // A leader that fails before it serves may already have filled an empty voter. So what it
-        // has seen still counts in its next attempt.
-        if is_survivor && self.empty_voters.is_none() {
-            let quorum = self.quorum.clone();
-            self.empty_voters = Some(EmptyVoters { quorum, last, is_empty: BTreeMap::new() });
-        }
+impl EmptyVoters {
+    pub(crate) fn new(quorum: Quorum, last: Zxid) -> Self {
+        Self { quorum, last, is_empty: BTreeMap::new() }
     }
 
     /// Records whether a learner that has accepted this leader's epoch has no data.
-    pub(crate) fn record_learner_data(&mut self, sid: Sid, is_empty: bool) {
-        if let Some(voters) = self.empty_voters.as_mut().filter(|it| it.quorum.is_voter(sid)) {
-            voters.is_empty.entry(sid).or_insert(is_empty);
+    pub(crate) fn record(&mut self, sid: Sid, is_empty: bool) {
+        if self.quorum.is_voter(sid) {
+            self.is_empty.entry(sid).or_insert(is_empty);
         }
     }
 
-    /// Reports it once if the empty voters are a quorum. Call it only after a quorum has accepted
-    /// this leader's epoch: until then, an operator can still mount their disks.
-    pub(crate) fn report_empty_quorum(&mut self, now_ms: u64) {
-        let has_oracle = self.oracle.is_some();
-        let is_quorum = |voters: &mut EmptyVoters| {
-            voters.quorum.can_commit(|sid| voters.is_empty.get(&sid) == Some(&true), has_oracle)
-        };
-        let Some(voters) = self.empty_voters.take_if(is_quorum) else { return };
-
-        let loss = PossibleLoss { after: voters.last, noticed_ms: now_ms };
-        warn!("Recovery from lost disks: {}; {}", loss.problem(), PossibleLoss::REMEDY);
-        self.diagnostics.possible_loss = Some(loss);
+    /// Returns the loss that is possible if the empty voters are a quorum.
+    pub(crate) fn possible_loss(&self, now_ms: u64, has_oracle: bool) -> Option<PossibleLoss> {
+        let is_empty = |sid| self.is_empty.get(&sid) == Some(&true);
+        let loss = PossibleLoss { after: self.last, noticed_ms: now_ms };
+        self.quorum.can_commit(is_empty, has_oracle).then_some(loss)
     }
 }

@@ -389,6 +389,29 @@ impl Shared {
         quorums.any(|quorum| quorum.can_commit(|sid| sid != self.me(), self.oracle.is_some()))
     }
 
+    /// Begins to look for empty voters. Call it when this server is elected.
+    pub(crate) fn watch_for_empty_voters(&mut self) {
+        let last = self.history.last_logged();
+        let is_survivor = self.had_other_quorum && (self.was_member() || last > Zxid::ZERO);
+
+        // A leader that fails before it serves may already have filled an empty voter. So what it
+        // has seen still counts in its next attempt.
+        if is_survivor && self.empty_voters.is_none() {
+            self.empty_voters = Some(EmptyVoters::new(self.quorum.clone(), last));
+        }
+    }
+
+    /// Reports it once if the empty voters are a quorum. Call it only after a quorum has accepted
+    /// this leader's epoch: until then, an operator can still mount their disks.
+    pub(crate) fn report_empty_quorum(&mut self, now_ms: u64) {
+        let Some(voters) = &self.empty_voters else { return };
+        let Some(loss) = voters.possible_loss(now_ms, self.oracle.is_some()) else { return };
+
+        log::warn!("Recovery from lost disks: {}; {}", loss.problem(), PossibleLoss::REMEDY);
+        self.diagnostics.possible_loss = Some(loss);
+        self.empty_voters = None;
+    }
+
     /// Returns whether the rules for founding an ensemble apply to this server.
     pub(crate) fn is_founder(&self) -> bool {
         // A server counts as a member from its first epoch on, even if that epoch's leader was

@@ -73,6 +73,11 @@ pub(crate) fn three_voters() -> Config {
     )
 }
 
+/// Returns the options of a server that founds an ensemble with any quorum.
+pub(crate) fn pseudo_cluster_options(me: i64) -> PeerOptions {
+    PeerOptions { bootstrap_timeout_ms: Some(0), ..PeerOptions::new(Sid(me)) }
+}
+
 impl Cluster {
     /// Returns an ensemble in which member 2 leads.
     pub(crate) fn new(java: Option<usize>) -> Self {

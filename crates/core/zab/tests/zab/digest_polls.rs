@@ -1,6 +1,6 @@
 //! A quorum decides between members with different trees (`quorum-decides-digest`).
 
-use crate::cluster::{Cluster, TICK_MS};
+use crate::cluster::{Cluster, TICK_MS, pseudo_cluster_options};
 use oxkeeper_proto::{MismatchRange, MismatchRun, Zxid};
 use oxkeeper_zab::Role::{Following, Leading};
 use oxkeeper_zab::{Config, DurableState, Input, Member, Peer, PeerOptions, Sid};
@@ -179,7 +179,7 @@ fn copies_are_confirmed_by_all_voters_or_by_a_quorum_of_witnesses() {
             (1..=voters).map(|id| (Sid(id), Member::participant("localhost", 2888, 3888)));
         let config = Config::majority(members.collect());
         let peer = |id| {
-            let options = PeerOptions { tick_ms: TICK_MS, ..PeerOptions::new(Sid(id)) };
+            let options = PeerOptions { tick_ms: TICK_MS, ..pseudo_cluster_options(id) };
             let is_copy = copies.contains(&(id as usize - 1));
             Peer::member(options, config.clone(), DurableState { is_copy, ..Default::default() }, 0)
         };

@@ -1,7 +1,9 @@
 //! Failure detection and leadership transfer among three peers, with one-way partitions and process
 //! pauses.
 
-use crate::cluster::{Cluster, INTERVAL_MS, SYNC_LIMIT, TICK_MS, three_voters};
+use crate::cluster::{
+    Cluster, INTERVAL_MS, SYNC_LIMIT, TICK_MS, pseudo_cluster_options, three_voters,
+};
 use oxkeeper_proto::Standing;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
@@ -257,7 +259,7 @@ fn a_quorum_elects_a_server_that_still_votes_for_the_leader_that_it_avoids() {
 #[test]
 fn a_server_that_cannot_reach_the_best_candidate_lets_it_win() {
     let peer =
-        |id| Peer::member(PeerOptions::new(Sid(id)), three_voters(), DurableState::default(), 0);
+        |id| Peer::member(pseudo_cluster_options(id), three_voters(), DurableState::default(), 0);
     let mut cluster = Cluster::from_peers((1..=3).map(peer).collect());
     cluster.delay_ms = 20;
     cluster.distant.insert(1, 20);

@@ -1,7 +1,7 @@
 //! An operator restores servers or resizes the ensemble. Each test fails with one of
 //! `Mutant::OPERATOR_MUTANTS`, at the assertion that names its invariant.
 
-use crate::cluster::{Cluster, three_voters};
+use crate::cluster::{Cluster, pseudo_cluster_options, three_voters};
 use oxkeeper_proto::{EpochStarts, Standing, Zxid};
 use oxkeeper_zab::Role::{Following, Leading, Looking};
 use oxkeeper_zab::membership::{Action, Answer, Answers, Membership};
@@ -137,7 +137,7 @@ fn new_servers_found_no_ensemble_without_the_first() {
 #[test]
 fn a_stopping_server_remains_a_voter_while_another_is_down() {
     // Three of the five voters are enough for the view of a serving follower.
-    let peer = |id| Peer::member(PeerOptions::new(Sid(id)), voters(5), DurableState::default(), 0);
+    let peer = |id| Peer::member(pseudo_cluster_options(id), voters(5), DurableState::default(), 0);
     let mut cluster = Cluster::from_peers((1..=3).map(peer).collect());
     cluster.muted.extend((0..3).flat_map(|from| [(from, 3), (from, 4)]));
     cluster.run(3000);

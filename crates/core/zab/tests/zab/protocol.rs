@@ -7,11 +7,13 @@ mod batches;
 mod closed_sessions;
 mod cumulative;
 mod digests;
+mod founding;
 mod observer_lease;
 mod session_key;
 mod standing;
 mod syncs;
 
+use crate::cluster::pseudo_cluster_options;
 use bytes::Bytes;
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
@@ -1467,7 +1469,7 @@ fn newcomer(leader_vote: (Zxid, i64)) -> Server {
     let mut server = Server::member_with(
         &three(),
         DurableState { standing: Standing::New, ..DurableState::default() },
-        PeerOptions::new(Sid(1)),
+        pseudo_cluster_options(1),
     );
     server.notification(3, PeerState::Looking, 3, leader_vote.0, leader_vote.1);
     assert_eq!(server.sleep(), ["dial 3"]);
@@ -1565,7 +1567,7 @@ fn a_new_server_founds_no_ensemble_beside_a_voter_in_a_later_epoch() {
         for is_allowed_by_operator in [false, true] {
             let standing = Standing::New;
             let durable = DurableState { standing, is_allowed_by_operator, ..Default::default() };
-            let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
+            let mut server = Server::member_with(&three(), durable, pseudo_cluster_options(1));
             for (state, leader, epoch) in notifications {
                 server.notification(2, *state, *leader, Zxid::ZERO, *epoch);
             }
@@ -1629,119 +1631,6 @@ fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
             );
         }
     }
-}
-
-/// Reports the election port of server 2, which sends no vote.
-fn set_accepting(server: &mut Server, is_accepting: bool) -> Vec<String> {
-    server.peer.record_election_port(server.now_ms, Sid(2), is_accepting);
-    server.take_outputs()
-}
-
-#[test]
-fn empty_servers_elect_nobody_while_a_voter_accepts_connections_but_is_unheard() {
-    for accepts_in_final_wait in [false, true] {
-        for is_heard_later in [false, true] {
-            let durable = DurableState { standing: Standing::New, ..DurableState::default() };
-            let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
-            set_accepting(&mut server, !accepts_in_final_wait);
-            server.notification(3, PeerState::Looking, 3, Zxid::ZERO, 0);
-            set_accepting(&mut server, true);
-            for _ in 0..10 {
-                assert_eq!(server.sleep(), NOTHING);
-            }
-
-            if is_heard_later {
-                server.notification(2, PeerState::Looking, 2, Zxid::ZERO, 0);
-            } else {
-                set_accepting(&mut server, false);
-            }
-            assert_eq!(server.sleep(), ["dial 3"], "{accepts_in_final_wait} {is_heard_later}");
-        }
-    }
-}
-
-#[test]
-fn an_empty_server_withholds_its_promise_if_an_unheard_voter_accepts_after_the_election() {
-    for (case, leader_zxid, stops_accepting, expected) in [
-        ("unheard", Zxid::ZERO, false, "ACKEPOCH 0:0 -1"),
-        ("it stops accepting", Zxid::ZERO, true, "ACKEPOCH 0:0 0"),
-        ("the leader has data", z(0, 7), false, "ACKEPOCH 0:0 0"),
-    ] {
-        let mut server = newcomer((leader_zxid, 0));
-        assert_eq!(set_accepting(&mut server, true), NOTHING);
-        server.leader_sends(leader_info(1));
-        assert_eq!(server.done(), NOTHING);
-        set_accepting(&mut server, !stops_accepting);
-        assert_eq!(server.sleep(), [expected], "{case}");
-
-        let obstacle = server.peer.waiting(server.now_ms + TICK_MS).unwrap().obstacle;
-        let unheard = oxkeeper_zab::Obstacle::UnheardVoter(Sid(2));
-        assert_eq!(obstacle, expected.ends_with("-1").then_some(unheard), "{case}");
-    }
-}
-
-#[test]
-fn an_unheard_voter_is_reported_only_after_a_tick() {
-    let durable = DurableState { standing: Standing::New, ..DurableState::default() };
-    let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
-    set_accepting(&mut server, true);
-
-    let obstacles = [0, TICK_MS - 1, TICK_MS]
-        .map(|age_ms| server.peer.waiting(server.now_ms + age_ms).unwrap().obstacle);
-    assert_eq!(obstacles, [None, None, Some(oxkeeper_zab::Obstacle::UnheardVoter(Sid(2)))]);
-}
-
-/// Returns a new server with `oxkeeper.autoReconfig`.
-fn bootstrapping_server(
-    me: i64,
-    durable: DurableState,
-    bootstrap_timeout_ms: Option<u64>,
-) -> Server {
-    let listed_voters = Some(three().voters().collect());
-    let options = PeerOptions { listed_voters, bootstrap_timeout_ms, ..PeerOptions::new(Sid(me)) };
-    Server::member_with(&three(), DurableState { standing: Standing::New, ..durable }, options)
-}
-
-#[test]
-fn only_empty_servers_wait_for_all_voters() {
-    for (case, voters, last, is_allowed_by_operator, timeout_ms, role) in [
-        ("one is absent", &[2][..], Zxid::ZERO, false, None, Role::Looking),
-        ("all take part", &[2, 3], Zxid::ZERO, false, None, Role::Following),
-        ("the candidate has data", &[2], z(0, 7), false, None, Role::Following),
-        ("override", &[2], Zxid::ZERO, true, None, Role::Following),
-        ("no wait", &[2], Zxid::ZERO, false, Some(0), Role::Following),
-    ] {
-        let mut server = bootstrapping_server(
-            1,
-            DurableState { is_allowed_by_operator, ..DurableState::default() },
-            timeout_ms,
-        );
-        for voter in voters {
-            server.notification(*voter, PeerState::Looking, 2, last, 0);
-        }
-        server.sleep();
-        assert_eq!(server.peer.role(), role, "{case}");
-    }
-}
-
-#[test]
-fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
-    let mut server = bootstrapping_server(2, DurableState::default(), Some(3 * TICK_MS));
-    let deadline_ms = server.now_ms + 3 * TICK_MS;
-    server.notification(1, PeerState::Following, 2, Zxid::ZERO, 0);
-    server.handle(Input::LinkUp { link: LinkId(1) });
-    let info = LearnerInfo {
-        sid: Some(1),
-        protocol_version: PROTOCOL_VERSION,
-        ..LearnerInfo::decode(None)
-    };
-    let mut lines = server
-        .learner_sends(1, Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
-    while server.now_ms < deadline_ms {
-        assert_eq!(lines, NOTHING);
-        lines = server.sleep();
-    }
-    assert_eq!(lines[0], "accept 1");
 }
 
 fn restored(last: Zxid) -> DurableState {

@@ -175,7 +175,9 @@ impl Leading {
         learner.was_member |= learner.summary.is_none() && current > 0;
         // A learner that wants a snapshot reports zxid 0, so only its summary has the true one.
         let last = learner.summary.map_or(packet.zxid, |summary| summary.last.zxid);
-        shared.record_learner_data(learner.sid, !learner.was_member && last <= Zxid::ZERO);
+        if let Some(voters) = &mut shared.empty_voters {
+            voters.record(learner.sid, !learner.was_member && last <= Zxid::ZERO);
+        }
         // An old learner must turn protection off before it serves.
         self.update_session_key(now_ms, shared, None);
 
