@@ -116,6 +116,8 @@ fn a_static_list_from_before_the_record_is_not_an_edit() {
 
     assert!(run_step(&ensemble, WRITE_LIST));
     move_record_aside(&ensemble);
+    assert!(ensemble.run(1, "./zoo.cfg").1.contains("lists no other voter"));
+    fs::write(ensemble.home(1).join("initialize"), "").unwrap();
     assert_serves_alone(&mut ensemble);
 }
 

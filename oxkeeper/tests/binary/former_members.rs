@@ -112,9 +112,10 @@ fn restore_check_prints_the_vote_of_a_start() {
         output.lines().find(|line| line.starts_with("Vote")).expect(&output).to_owned()
     };
     let whole = vote();
-    assert!(whole.contains("epoch 1, zxid 0x1000000"), "{whole}");
+    let (rank, _) = whole.split_once('.').unwrap();
+    assert!(rank.contains("epoch 1, zxid 0x1000000"), "{whole}");
 
     // A start takes the missing epoch from the other files.
     fs::remove_file(ensemble.home(1).join("version-2/acceptedEpoch")).unwrap();
-    assert_eq!(vote(), whole);
+    assert!(vote().starts_with(&format!("{rank}. It would count as a new member")), "{}", vote());
 }

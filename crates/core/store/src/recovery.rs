@@ -157,8 +157,8 @@ pub enum Seat {
     AmongVoters,
     /// It is its own only voter.
     OnlyVoter,
-    /// It is an observer, or is not listed.
-    NoVoter,
+    /// It is an observer, is not listed, or also needs the voters of a later configuration.
+    Other,
 }
 
 impl Role {

@@ -4,6 +4,7 @@
 //! uploaded snapshot, and then starts a new server instance in the same process.
 
 use crate::disk::locks::LockingDisk;
+use crate::dispatch::services::start_membership;
 use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::{Membership, Progress, StartError, StartOptions, Started};
@@ -171,7 +172,7 @@ pub fn check_lone_start(config: &ServerConfig, now: Now) -> Result<(), Failure> 
 
 /// Returns the options of a start that is no reload.
 fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
-    let membership = membership(config);
+    let membership = start_membership(config);
     let open = OpenOptions {
         autocreate_directories: config.storage.data_dir_autocreate,
         autocreate_database: config.storage.db_autocreate,
@@ -188,13 +189,6 @@ fn start_options(config: &ServerConfig, now: Now) -> StartOptions {
         snapshots: config.snapshot_format(),
         ..StartOptions::new(config.directories(), now.wall_ms)
     }
-}
-
-/// Returns the server lists with which a member starts.
-pub(crate) fn membership(config: &ServerConfig) -> Option<Membership> {
-    let ensemble = config.ensemble.as_ref()?;
-    let known = ensemble.known_configs();
-    Some(Membership { me: ensemble.my_id, known, reconfig_enabled: config.reconfig_enabled })
 }
 
 fn to_failure(error: StartError) -> Failure {

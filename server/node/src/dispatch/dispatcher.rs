@@ -15,10 +15,9 @@ mod digests;
 mod effects;
 mod txn_clock;
 
-use crate::disk::recovery;
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::services::Services;
+use crate::dispatch::services::{Services, start_membership};
 use crate::dispatch::status::Status;
 use crate::dispatch::watermarks::InputWatermarks;
 use crate::observation::apply_metrics::ApplyRecorder;
@@ -546,7 +545,7 @@ impl Dispatcher {
     /// Fills in `/zookeeper/config` in a freshly loaded tree.
     pub(crate) fn prepare_tree(&self, tree: &mut Tree) {
         let active = self.core().peer().config().clone();
-        if let Some(membership) = recovery::membership(&self.services.config) {
+        if let Some(membership) = start_membership(&self.services.config) {
             membership.write_config_znode(&active, tree, self.services.now().wall_ms);
         }
         self.count_config_node();

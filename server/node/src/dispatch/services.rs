@@ -24,6 +24,16 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+/// Returns the server lists with which a member starts.
+pub(crate) fn start_membership(config: &ServerConfig) -> Option<oxkeeper_ledger::Membership> {
+    let ensemble = config.ensemble.as_ref()?;
+    Some(oxkeeper_ledger::Membership {
+        me: ensemble.my_id,
+        known: ensemble.known_configs(),
+        reconfig_enabled: config.reconfig_enabled,
+    })
+}
+
 pub struct Services {
     pub config: ServerConfig,
     pub status: SharedStatus,

@@ -43,7 +43,9 @@ impl Leader {
             .collect();
         let config = Config::parse(&members.join("\n")).expect("members");
         let durable = DurableState::default();
-        let peer = Peer::member(PeerOptions::new(Sid(3)), config, durable, now.mono_ms);
+        let peer_options =
+            PeerOptions { bootstrap_timeout_ms: Some(0), ..PeerOptions::new(Sid(3)) };
+        let peer = Peer::member(peer_options, config, durable, now.mono_ms);
         let schemes =
             Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
         let core = Core::member(options, schemes, peer, &tree, now);

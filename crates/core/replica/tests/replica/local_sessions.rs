@@ -45,7 +45,9 @@ impl World {
             Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
                 .expect("members");
         let durable = DurableState::default();
-        let peer = Peer::member(PeerOptions::new(Sid(sid)), config, durable, now.mono_ms);
+        let peer_options =
+            PeerOptions { bootstrap_timeout_ms: Some(0), ..PeerOptions::new(Sid(sid)) };
+        let peer = Peer::member(peer_options, config, durable, now.mono_ms);
         let core =
             Core::member(options(LocalSessions::On, Some(2000)), schemes(), peer, &tree, now);
         Self { core, tree, now }

@@ -67,7 +67,7 @@ pub(crate) fn start_on(
     evidence: Evidence,
     overrides: Overrides,
 ) -> Result<MemberVerdict, Refusal> {
-    let evidence = Evidence { role: Role::Member { id, seat: Seat::NoVoter }, ..evidence };
+    let evidence = Evidence { role: Role::Member { id, seat: Seat::Other }, ..evidence };
     let Verdict::Member(verdict) = judge(&evidence, None, overrides)? else { unreachable!() };
     store.epochs().record_member(&evidence, &verdict)?;
     Ok(*verdict)
