@@ -11,11 +11,11 @@ use std::process::{Command, Output};
 use oxkeeper_compat_tests::loads::writer::SequentialWriter;
 use oxkeeper_compat_tests::servers::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::servers::subject::{
-    Subject, TemporaryDirectory, copy_directory, oxkeeper_binary,
+    Subject, TemporaryDirectory, copy_directory, free_port, oxkeeper_binary,
 };
 use oxkeeper_store::names::ADOPTION_PLAN;
 use oxkeeper_store::stamps::Stamp;
-use oxkeeper_testkit::launcher::Process;
+use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Process};
 
 /// The system calls that change a directory, and those that follow a write, as strace's patterns.
 const FILE_OPERATIONS: [&str; 5] = ["/^rename", "/^unlink", "/^mkdir", "fsync", "fdatasync"];
@@ -147,6 +147,15 @@ fn check_readers(data: &Path, allowed: &[usize]) {
         if tool(&arguments).status.success() {
             check(reader, &target);
         }
+    }
+
+    // The member's own data must not be served alone. A restored state may be.
+    let configuration = scratch.path.join("zoo.cfg");
+    let text = format!("dataDir={}\nclientPort={}\n", data.display(), free_port());
+    fs::write(&configuration, text + LOOPBACK_ONLY).expect("a file");
+    if tool(&format!("preflight --offline {}", configuration.display())).status.success() {
+        let mut names = contents(data).into_keys();
+        assert!(names.all(|name| !name.starts_with("log.")), "a standalone start is admitted");
     }
 
     let purged = scratch.path.join("purged");

@@ -72,6 +72,35 @@ fn a_standalone_server_grows_into_an_ensemble_with_its_data() {
     ensemble.assert_same_tree_on_all();
 }
 
+#[test]
+fn a_killed_member_starts_alone_only_after_zookeeper_has_done_so() {
+    let mut ensemble = three_members("alone after ZooKeeper", Subject::Oxkeeper);
+    ensemble.start_all();
+    let mut writer = SequentialWriter::open(&ensemble, 0, "together");
+    writer.write(10);
+    let record = ensemble.members[0].server.data_directory().join("version-2/oxkeeper.epochs");
+    ensemble.wait_until("the record", || {
+        fs::read_to_string(&record).is_ok_and(|text| text.contains("other_quorum 1"))
+    });
+    ensemble.wait_until_logged(0, b"together0010");
+    ensemble.kill(0);
+
+    let mut oxkeeper = ensemble.standalone(0, Subject::Oxkeeper);
+    oxkeeper.spawn();
+    assert_eq!(oxkeeper.wait_for_exit().code(), Some(1));
+
+    let mut zookeeper = ensemble.standalone(0, Subject::Java39);
+    zookeeper.spawn();
+    zookeeper.wait_until_serving();
+    let mut writer = writer.reconnect(&ensemble, 0);
+    writer.write(10);
+    zookeeper.terminate();
+
+    oxkeeper.spawn();
+    oxkeeper.wait_until_serving();
+    assert!(writer.reconnect(&ensemble, 0).client.exists("/together0020"));
+}
+
 /// The empty members have started an ensemble without the one with data. The remedy in its log
 /// loses nothing.
 #[test]

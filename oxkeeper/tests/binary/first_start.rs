@@ -81,6 +81,12 @@ fn a_recovery_from_two_lost_disks_keeps_the_data_and_is_reported_until_the_resta
     let log = fs::read_to_string(ensemble.home(1).join("log")).unwrap();
     assert_eq!(log.matches("may be lost").count(), 1, "{log}");
 
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        let (code, output) = ensemble.run(1, &format!("reload --pid {}", ensemble.pid(1)));
+        assert_eq!(code, 0, "{output}");
+        ensemble.expect(1, "hlth", "disks-lost");
+    }
+
     ensemble.terminate(1);
     ensemble.spawn(1);
     ensemble.create(1, "/kept/other");

@@ -56,6 +56,9 @@ fn a_member_without_its_list_is_refused_until_the_list_is_back() {
     assert_refused(&ensemble);
     ensemble.configure(1, 1, ONLY_VOTER);
     assert_refused(&ensemble);
+    ensemble.configure(1, 1, &format!("{ONLY_VOTER}\nreconfigEnabled=true"));
+    assert_refused(&ensemble);
+    assert!(!ensemble.home(1).join("zoo.cfg.bak").exists());
 
     ensemble.configure(1, 3, "");
     ensemble.spawn(2);
@@ -114,6 +117,11 @@ fn restore_check_prints_the_vote_of_a_start() {
     let whole = vote();
     let (rank, _) = whole.split_once('.').unwrap();
     assert!(rank.contains("epoch 1, zxid 0x1000000"), "{whole}");
+
+    // The files of another server prove less.
+    fs::write(ensemble.home(1).join("myid"), "2").unwrap();
+    assert!(vote().contains("It would count as a new member"), "{}", vote());
+    fs::write(ensemble.home(1).join("myid"), "1").unwrap();
 
     // A start takes the missing epoch from the other files.
     fs::remove_file(ensemble.home(1).join("version-2/acceptedEpoch")).unwrap();

@@ -52,7 +52,7 @@ pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Heal
     let key_record = core.peer().session_key();
     let is_rollback_prepared = core.peer().is_rollback_prepared();
     let undone_restore = observations.replacements.undone_restore(core.peer());
-    let possible_loss = core.peer().possible_loss();
+    let possible_loss = observations.replacements.possible_loss(core.peer());
     let has_too_few_with_data = core.peer().has_too_few_with_data(now.mono_ms);
     drop(core);
 

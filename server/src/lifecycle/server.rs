@@ -27,6 +27,7 @@ use oxkeeper_replica::wire::request::Now;
 use oxkeeper_server_node::disk::integrity::{CheckDepth, write_rescue_snapshot};
 use oxkeeper_server_node::disk::last_committed;
 use oxkeeper_server_node::disk::locks::LockingDisk;
+use oxkeeper_server_node::disk::recovery::check_lone_start;
 use oxkeeper_server_node::disk::restore::{self, RestoreRequest};
 use oxkeeper_server_node::disk::snapshots::SnapshotRequests;
 use oxkeeper_server_node::dispatch::dispatcher::Dispatcher;
@@ -37,6 +38,7 @@ use oxkeeper_server_operator::membership::Membership;
 use oxkeeper_server_operator::ports::Sockets;
 use oxkeeper_server_peers::handshake::security::LinkSecurity;
 use oxkeeper_server_runtime::sasl::SaslRegistry;
+use oxkeeper_server_runtime::system::clock;
 use oxkeeper_server_runtime::system::locks::unpoisoned;
 use oxkeeper_server_runtime::system::thread_group::ThreadGroup;
 use oxkeeper_server_runtime::tls::ClientContext;
@@ -58,9 +60,11 @@ pub(crate) fn serve(
         .map_err(Failure::with_context("cannot open the audit log"))?
         .map(Arc::new);
 
+    // After a refusal for a lost server list, the old copy may be the only place that has it.
     if let (Some(ensemble), Some(config_file)) = (&config.ensemble, &config.config_file)
         && config.reconfig_enabled
         && ensemble.dynamic_config_file.is_none()
+        && check_lone_start(&config, clock::now()).is_ok()
     {
         dynamic::back_up_static_config(config_file);
     }

@@ -278,6 +278,10 @@ impl Election {
             self.records.forget_support(sid);
         } else {
             self.disconnected.remove(&sid);
+            // The ensemble may now be founded, and an observer learns that only by asking.
+            if self.awaited_voters.contains(&sid) {
+                self.wait_ms = self.options.min_notification_ms;
+            }
         }
         self.decide_early();
     }

@@ -44,9 +44,9 @@ counters! {
     RecreatedServers 100 "removed servers that were recreated",
     FileReplacements 0 "members whose files were replaced",
     Wipes 0 "wiped members",
-    UnfinishedAdoptions 1 "unfinished adoptions that the tools have read",
-    LoneStarts 1 "former members that were refused alone",
-    ReportedLosses 1 "recoveries from lost disks that were reported",
+    UnfinishedAdoptions 10 "unfinished adoptions that the tools have read",
+    LoneStarts 500 "former members that were refused alone",
+    ReportedLosses 5 "recoveries from lost disks that were reported",
     Exits 0 "exits after a fault",
     Recoveries 100 "timed recoveries",
 

@@ -70,8 +70,11 @@ impl Cluster {
             return;
         }
 
+        // Before its first transaction, a member with a corrupt record is as empty as a wiped one.
+        let losses = self.report[Counter::Wipes]
+            + self.report[Counter::FileReplacements]
+            + self.report.faults[FaultKind::Corruption as usize];
         // With an oracle, one voter is a quorum, even if it is only late for the first start.
-        let losses = self.report[Counter::Wipes] + self.report[Counter::FileReplacements];
         let is_explained = self.has_survivor || losses > 0 || self.oracle_voter.is_some();
         assert!(is_explained, "seed {}: member {host} reports lost disks", self.scenario.seed);
         self.report[Counter::ReportedLosses] += 1;

@@ -4,12 +4,15 @@
 use oxkeeper_ledger::{StartOptions, start};
 use oxkeeper_proto::{DataState, OwnVote};
 use oxkeeper_store::disk::DryRunDisk;
-use oxkeeper_store::{Directories, DiskRef, OpenOptions, RealDisk, Role};
+use oxkeeper_store::{Directories, DiskRef, OpenOptions, RealDisk, Role, Seat, names};
 
 /// Runs the member's start without changing a file, and describes the vote that it would cast.
 /// There is no zoo.cfg, so the member counts as a voter with the default options.
 pub(super) fn describe(directories: Directories) -> String {
-    let open = OpenOptions { role: Role::VOTER, ..OpenOptions::default() };
+    let my_id = std::fs::read_to_string(directories.data.join(names::MY_ID)).ok();
+    let id = my_id.and_then(|text| text.trim().parse().ok());
+    let role = Role::Member { id, seat: Seat::AmongVoters };
+    let open = OpenOptions { role, ..OpenOptions::default() };
     let options = StartOptions { open, ..StartOptions::new(directories, 0) };
     let disk: DiskRef = DryRunDisk::over(RealDisk::shared());
     let verdict = match start(&disk, &options, &mut |_| {}) {

@@ -70,6 +70,9 @@ pub(super) struct HandoffState {
     /// The restore point of this server, if a leader's other data has replaced that state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undone_restore: Option<i64>,
+    /// The evidence of the health check `disks-lost`: the zxid, and the monotonic time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub possible_loss: Option<(i64, u64)>,
     /// Whether the reader of the server's log has stopped in the middle of a line.
     #[serde(rename = "unfinished_line", default)]
     pub has_unfinished_log_line: bool,

@@ -454,6 +454,10 @@ impl PendingReload {
                 oxkeeper_ledger::StandaloneMismatch { zxid: Zxid(zxid), is_recorded: false };
             health.replacements.record_mismatch(mismatch);
         }
+        if let Some((zxid, noticed_ms)) = handoff_state.possible_loss {
+            let loss = oxkeeper_zab::PossibleLoss { after: Zxid(zxid), noticed_ms };
+            let _ = health.replacements.inherited_possible_loss.set(loss);
+        }
         if let Some(zxid) = handoff_state.undone_restore {
             let _ = health.replacements.inherited_undone_restore.set(Zxid(zxid));
         }

@@ -75,6 +75,11 @@ pub(crate) struct SyncProof {
 }
 
 impl SyncProof {
+    /// Returns a proof that only names a log, and matches no file.
+    pub(crate) fn of_nothing(log: Zxid) -> Self {
+        Self { log, file: FileId { inode: 0, created_ns: 0 }, end: 0, hash: ContentHash::default() }
+    }
+
     pub(crate) fn text(&self) -> String {
         let Self { log, file: FileId { inode, created_ns }, end, hash } = self;
         let body = format!("{PROOF_HEADER}{log:x} {inode} {created_ns} {end} {:x}", hash.0);
@@ -97,6 +102,14 @@ impl SyncProof {
         };
         (sum == checksum(body)).then_some(proof)
     }
+}
+
+/// Returns the log that `oxkeeper.clean` names, which is the last one that Oxkeeper has begun.
+pub(crate) fn named_log(disk: &DiskRef, directory: &Path) -> Option<Zxid> {
+    read_marker(disk, directory, |text| match CleanMarker::parse(text) {
+        Some(marker) => names::log_zxid(&marker.log),
+        None => Some(SyncProof::parse(text)?.log),
+    })
 }
 
 /// Removes `oxkeeper.clean`, so that the next start rewrites the log instead of trusting it. The

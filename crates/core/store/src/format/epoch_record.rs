@@ -179,7 +179,8 @@ impl EpochRecord {
     }
 
     /// Returns the record of a member whose history is about to be replaced by a restore. The member
-    /// becomes new, and only its promise still counts.
+    /// becomes new, and only its promise still counts. An interrupted restore may leave the old
+    /// history, which must not be served alone.
     pub(crate) fn restored(&self, current: i64) -> Self {
         Self {
             server: self.server,
@@ -187,6 +188,7 @@ impl EpochRecord {
             current,
             next: current,
             is_new: true,
+            had_other_quorum: self.had_other_quorum,
             ..Self::default()
         }
     }

@@ -3,7 +3,7 @@
 //! before it has locked or repaired anything.
 
 use crate::disk::{Directories, DiskRef, Stored};
-use crate::format::clean_marker::CleanMarker;
+use crate::format::clean_marker;
 use crate::format::epoch_record::EpochRecord;
 use crate::names;
 
@@ -29,6 +29,6 @@ fn has_log_of_zookeeper(disk: &DiskRef, directories: &Directories, record: &Epoc
 
     // A standalone ZooKeeper continues the epoch. But it begins a new log, and unlike Oxkeeper it
     // leaves the marker of the previous one.
-    let closed = CleanMarker::read(disk, &logs).and_then(|marker| names::log_zxid(&marker.log));
-    record.is_before_epoch_of(newest) || closed.is_some_and(|closed| closed < newest)
+    let last_own = clean_marker::named_log(disk, &logs);
+    record.is_before_epoch_of(newest) || last_own.is_some_and(|own| own < newest)
 }

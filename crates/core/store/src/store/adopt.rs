@@ -9,7 +9,7 @@ use crate::disk::DiskRef;
 use crate::disk::atomic_file::replacement_path;
 use crate::disk::state_files::StateFile;
 use crate::names::{self, aside_name};
-use crate::recovery::epochs::mark_as_new_member;
+use crate::recovery::epochs::{EpochFiles, mark_as_new_member};
 use crate::recovery::log_replacement;
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::LogState;
@@ -59,7 +59,8 @@ impl Store {
         // Reset `oxkeeper.epochs` first. After a crash in the other order it would name a last
         // committed transaction that the restored history lacks, and startup would report a gap.
         self.epochs().reset()?;
-        self.adopt(last, GIVEN_UP)
+        let set_aside = self.adopt(last, GIVEN_UP)?;
+        self.epochs().record_other_quorum(Some(false), || Ok(set_aside))
     }
 
     fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<Vec<String>> {
@@ -138,6 +139,8 @@ pub fn replace_history(
     // report a gap.
     mark_as_new_member(disk, &directories.snapshots())?;
     adopt(disk, directories, zxid, GIVEN_UP)?;
+    let epochs = EpochFiles::new(disk, &directories.snapshots(), None);
+    epochs.record_other_quorum(Some(false), || Ok(()))?;
 
     // A new member needs no state file that a failed rename has deleted.
     for file in StateFile::ALL {

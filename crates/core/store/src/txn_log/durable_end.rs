@@ -8,7 +8,7 @@
 //! `format/clean_marker.rs` defines both.
 
 use crate::disk::atomic_file::{write_atomically, write_durably};
-use crate::disk::{DiskRef, FileId};
+use crate::disk::{DiskRef, FileId, OpenMode};
 use crate::format::clean_marker::{self, CleanMarker, ContentHash, SyncProof};
 use crate::names;
 use oxkeeper_base::unpoisoned;
@@ -41,6 +41,9 @@ pub struct DurableEnd {
     unrecorded_bytes: AtomicU64,
     /// Locked while the file changes, so that a late proof cannot replace the clean marker.
     file: Mutex<()>,
+    /// The log that was begun last. Locked while `oxkeeper.clean` gets a name, and never during an
+    /// fsync, so that a late proof cannot name an older log.
+    newest_log: Mutex<Option<Zxid>>,
 }
 
 impl DurableEnd {
@@ -51,6 +54,7 @@ impl DurableEnd {
             prefix: Mutex::default(),
             unrecorded_bytes: AtomicU64::new(0),
             file: Mutex::default(),
+            newest_log: Mutex::default(),
         })
     }
 
@@ -86,6 +90,10 @@ impl DurableEnd {
         let written =
             write_durably(&self.disk, &temporary, |to| to.write_all_at(text.as_bytes(), 0))
                 .and_then(|()| {
+                    let newest_log = unpoisoned(self.newest_log.lock());
+                    if *newest_log > Some(log) {
+                        return self.disk.remove(&temporary);
+                    }
                     self.disk.rename(&temporary, &self.directory.join(names::CLEAN_MARKER))
                 });
         if let Err(error) = written {
@@ -117,12 +125,21 @@ impl DurableEnd {
         }
     }
 
-    /// Removes the marker of a closed log. Call this before a later log is created, whose directory
-    /// fsync makes the removal durable. A marker beside a later log then shows that ZooKeeper has
-    /// written that log.
-    pub(crate) fn remove_clean_marker(&self) {
-        if CleanMarker::read(&self.disk, &self.directory).is_some() {
-            clean_marker::discard(&self.disk, &self.directory);
+    /// Names a log in `oxkeeper.clean`, before it is created. A later log than the named one then
+    /// shows that ZooKeeper has run since.
+    ///
+    /// The new log's directory fsync makes the removal of the old content durable. The new content
+    /// proves nothing, so it may be lost.
+    pub(crate) fn announce_log(&self, log: Zxid) {
+        let mut newest_log = unpoisoned(self.newest_log.lock());
+        *newest_log = Some(log);
+
+        clean_marker::discard(&self.disk, &self.directory);
+        let path = self.directory.join(names::CLEAN_MARKER);
+        let text = SyncProof::of_nothing(log).text();
+        let created = self.disk.open(&path, OpenMode::Create);
+        if let Err(error) = created.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
+            log::debug!("Cannot write {}: {error}", names::CLEAN_MARKER);
         }
     }
 
@@ -137,6 +154,7 @@ impl DurableEnd {
     pub(crate) fn withdraw(&self) -> Option<LogPrefix> {
         let _file = unpoisoned(self.file.lock());
         clean_marker::discard(&self.disk, &self.directory);
+        *unpoisoned(self.newest_log.lock()) = None;
         unpoisoned(self.prefix.lock()).take()
     }
 

@@ -450,7 +450,7 @@ impl TxnLog {
 
         // A staged log is not part of the history yet.
         if self.prefix.is_empty() {
-            self.durable_end.remove_clean_marker();
+            self.durable_end.announce_log(first);
         }
 
         self.index.announce(first);

@@ -69,9 +69,22 @@ fn the_helper_thread_records_a_growing_log() {
     let disk = SimDisk::new();
     let (_store, mut log) = start(&disk, true);
     log_each(&mut log, 1..=33, 1 << 20);
-    assert!(!disk.exists(&path(CLEAN_MARKER)).unwrap(), "appends never wait for it");
+    let rewritten_mib = assert_restart_makes_durable(&disk.fork(), 33) >> 20;
+    assert_eq!(rewritten_mib, 33, "appends never wait for it");
     log.preallocate().unwrap().run().unwrap();
     assert_eq!(assert_restart_makes_durable(&disk, 33), 0);
+}
+
+#[test]
+fn a_late_proof_does_not_name_an_older_log() {
+    let (disk, store, mut log) = proven_log(55);
+    log_each(&mut log, 101..=101, 55);
+    log.roll().unwrap();
+    log.append(&[payload(102, b"unsynced")]).unwrap();
+    store.durable_end().record(0);
+
+    let proof = String::from_utf8(disk.read(&path(CLEAN_MARKER)).unwrap()).unwrap();
+    assert!(proof.contains("\n66 "), "{proof}");
 }
 
 #[test]

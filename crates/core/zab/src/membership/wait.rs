@@ -48,7 +48,8 @@ impl Wait {
                            firewalls allow its election port";
         const START_ALL: &str = "start all listed servers. If they run, check their health, the \
                                  network, and that all have the same server list and quorum TLS \
-                                 and SASL options. Only to found an ensemble without the missing \
+                                 and SASL options. A server that reports history-gap cannot help to \
+                                 found an ensemble. Only to found an ensemble without the missing \
                                  servers: create the empty file `initialize` in dataLogDir \
                                  (default: dataDir) of the others and restart them, or restart \
                                  them with db.autocreate=true and remove that option afterwards. \

@@ -427,8 +427,7 @@ impl Shared {
     pub(crate) fn pass_bootstrap_rules(&self, election: &mut Election) {
         election.bootstrap_rule = self.bootstrap_rule();
 
-        // An observer founds nothing.
-        let is_waiting = self.bootstrap.is_some() && self.is_founder() && !self.is_observer();
+        let is_waiting = self.bootstrap.is_some() && self.is_founder();
         election.awaited_voters = match &self.options.listed_voters {
             _ if !is_waiting || mutant!(EmptyMajorityFounds) => Vec::new(),
             Some(listed) => listed.clone(),

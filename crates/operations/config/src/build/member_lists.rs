@@ -5,7 +5,7 @@ use std::path::Path;
 
 use oxkeeper_store::disk::Stored;
 use oxkeeper_store::names::{MEMBERS, VERSION_DIRECTORY};
-use oxkeeper_zab::{Config, KnownConfigs, MembershipRecord, Sid};
+use oxkeeper_zab::{Config, MembershipRecord, Sid};
 
 use super::Loader;
 use crate::{Failure, dynamic, message_text, rows};
@@ -95,17 +95,20 @@ impl Loader {
         }
 
         // Under `oxkeeper.autoReconfig`, the record outranks the list unless that is safe.
-        let is_recorded =
-            |known: &KnownConfigs| known.is_from_record && known.copy.was_active(members);
-        if self.get(rows::AUTO_RECONFIG) || self.known_configs.as_ref().is_some_and(is_recorded) {
+        if self.get(rows::AUTO_RECONFIG) {
             return true;
         }
 
         // A reconfiguration or an operator has written a dynamic file, unless zoo.cfg names one from
         // before the ensemble grew.
-        let path = data_dir.join("version-2").join(MembershipRecord::NAME);
-        self.dynamic_file.is_some()
-            && !matches!(dynamic::read_recorded_membership(&path),
-                Stored::Valid(record) if record.outdates(members))
+        let has_dynamic_file = self.dynamic_file.is_some();
+        match dynamic::read_recorded_membership(&data_dir.join(VERSION_DIRECTORY).join(MEMBERS)) {
+            Stored::Valid(record) => {
+                let is_committed = self.get(rows::RECONFIG_ENABLED)
+                    && record.configs().all(|config| config.voters().eq([voter]));
+                is_committed || (has_dynamic_file && !record.outdates(members))
+            }
+            Stored::Missing | Stored::Corrupt | Stored::Unreadable(_) => has_dynamic_file,
+        }
     }
 }

@@ -1,11 +1,11 @@
-//! Remembers a digest mismatch at startup, and that the leader's snapshot has replaced the data
-//! after a mismatch or a restore.
+//! Remembers a digest mismatch at startup, a recovery from lost disks, and that the leader's
+//! snapshot has replaced the data after a mismatch or a restore.
 
 use oxkeeper_ledger::StandaloneMismatch;
 use oxkeeper_monitor::health::ReplacedData;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server_runtime::system::locks::unpoisoned;
-use oxkeeper_zab::Peer;
+use oxkeeper_zab::{Peer, PossibleLoss};
 use std::sync::{Mutex, OnceLock};
 
 #[derive(Default)]
@@ -16,6 +16,8 @@ pub struct Replacements {
     last: Mutex<Option<ReplacedData>>,
     /// The [`Peer::undone_restore`] from before a reload.
     pub inherited_undone_restore: OnceLock<Zxid>,
+    /// The [`Peer::possible_loss`] from before a reload.
+    pub inherited_possible_loss: OnceLock<PossibleLoss>,
 }
 
 impl Replacements {
@@ -39,6 +41,10 @@ impl Replacements {
 
     pub fn undone_restore(&self, peer: &Peer) -> Option<Zxid> {
         peer.undone_restore().or(self.inherited_undone_restore.get().copied())
+    }
+
+    pub fn possible_loss(&self, peer: &Peer) -> Option<PossibleLoss> {
+        peer.possible_loss().or(self.inherited_possible_loss.get().copied())
     }
 
     pub fn last(&self) -> Option<ReplacedData> {

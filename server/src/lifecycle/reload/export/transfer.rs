@@ -177,8 +177,10 @@ impl Exec<'_> {
             baseline.clients.difference(&ids.iter().copied().collect()).count();
         handoff_state.was_serving |= baseline.was_serving;
         handoff_state.members = Some(reload::config_node_text(tree));
-        let undone_restore = dispatcher.services.health.replacements.undone_restore(core.peer());
-        handoff_state.undone_restore = undone_restore.map(|zxid| zxid.0);
+        let replacements = &dispatcher.services.health.replacements;
+        handoff_state.undone_restore = replacements.undone_restore(core.peer()).map(|zxid| zxid.0);
+        handoff_state.possible_loss =
+            replacements.possible_loss(core.peer()).map(|loss| (loss.after.0, loss.noticed_ms));
         state.extra = handoff_state.encode();
 
         let kept_fds: Vec<RawFd> =
@@ -254,6 +256,7 @@ impl Exec<'_> {
                 .last()
                 .map(|it| (it.replaced_ms, it.mismatch.0, it.set_aside)),
             undone_restore: None,
+            possible_loss: None,
             has_unfinished_log_line: oxkeeper_monitor::logging::has_unfinished_line(),
             dropped_log_lines: oxkeeper_monitor::logging::dropped_lines(),
             auth_settings: revalidation::auth_settings(
