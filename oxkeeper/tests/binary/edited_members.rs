@@ -126,7 +126,10 @@ fn a_corrupt_record_does_not_revive_an_old_static_list() {
     let mut ensemble = grown_ensemble();
     fs::write(ensemble.home(1).join("version-2/oxkeeper.members"), "corrupt").unwrap();
     fs::copy(ensemble.home(1).join("zoo.cfg.bak"), ensemble.home(1).join("zoo.cfg")).unwrap();
+    assert!(ensemble.run(1, "./zoo.cfg").1.contains("lists no other voter"));
 
+    // Even if that refusal is overridden, the tree has the later list.
+    fs::write(ensemble.home(1).join("initialize"), "").unwrap();
     ensemble.spawn(1);
     ensemble.expect(1, "hlth", "but servers 2 and 3 are missing");
     let log = fs::read_to_string(ensemble.home(1).join("log")).unwrap();
@@ -135,6 +138,27 @@ fn a_corrupt_record_does_not_revive_an_old_static_list() {
     ensemble.spawn(2);
     ensemble.spawn(3);
     ensemble.create(1, "/kept/rejoined");
+}
+
+#[test]
+fn a_one_voter_record_from_before_an_edit_does_not_admit_a_lone_start() {
+    let mut ensemble = Ensemble::new();
+    let options = format!("{RECONFIG}\nstandaloneEnabled=false");
+    ensemble.configure(1, 1, &options);
+    ensemble.spawn(1);
+    ensemble.create(1, "/kept");
+    ensemble.terminate(1);
+
+    for id in [1, 2, 3] {
+        ensemble.configure(id, 3, "");
+        ensemble.spawn(id);
+    }
+    ensemble.create(1, "/kept/grown");
+    ensemble.terminate(1);
+
+    ensemble.configure(1, 1, &options);
+    let (code, output) = ensemble.run(1, "preflight --offline ./zoo.cfg");
+    assert!(code == 1 && output.contains("lists no other voter"), "{output}");
 }
 
 #[test]

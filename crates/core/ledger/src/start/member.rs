@@ -24,11 +24,10 @@ pub struct Membership {
 impl Membership {
     /// Returns the role in which this member opens its directories.
     pub fn role(&self) -> Role {
-        let KnownConfigs { active, last_seen, is_record_corrupt, .. } = &self.known;
+        let KnownConfigs { active, last_seen, .. } = &self.known;
         let adds_voters =
             |next: &Config| next.version > active.version && next.voters().any(|it| it != self.me);
-        // In place of a corrupt record, the configuration in the tree applies.
-        let needs_others = *is_record_corrupt || last_seen.as_ref().is_some_and(adds_voters);
+        let needs_others = self.reconfig_enabled && last_seen.as_ref().is_some_and(adds_voters);
 
         let seat = match (active.is_voter(self.me), active.voters().count()) {
             (false, _) => Seat::Other,

@@ -23,6 +23,13 @@ pub(crate) fn repair<T>(
     handoff: &LogHandoff,
 ) -> io::Result<Option<LogPrefix>> {
     let logs = &directories.logs();
+
+    // From now on, the newest log is no longer a sign that ZooKeeper has run last.
+    let newest = recovered.files.last().map(|file| file.zxid);
+    if clean_marker::named_log(disk, logs).is_some_and(|named| Some(named) < newest) {
+        clean_marker::discard(disk, logs);
+    }
+
     let mut durable = None;
     let history = &mut recovered.history;
     if let Some(tail) = history.tail {

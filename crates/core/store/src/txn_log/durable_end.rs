@@ -143,6 +143,11 @@ impl DurableEnd {
         }
     }
 
+    /// Admits the proofs of older logs again, because the announced log does not exist.
+    pub(crate) fn cancel_announcement(&self) {
+        *unpoisoned(self.newest_log.lock()) = None;
+    }
+
     pub(crate) fn clean_marker(&self) -> Option<CleanMarker> {
         let LogPrefix { log, end, last, .. } = self.prefix()?;
         Some(CleanMarker { log: names::log_name(log), end, last })
@@ -154,7 +159,7 @@ impl DurableEnd {
     pub(crate) fn withdraw(&self) -> Option<LogPrefix> {
         let _file = unpoisoned(self.file.lock());
         clean_marker::discard(&self.disk, &self.directory);
-        *unpoisoned(self.newest_log.lock()) = None;
+        self.cancel_announcement();
         unpoisoned(self.prefix.lock()).take()
     }
 

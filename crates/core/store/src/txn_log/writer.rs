@@ -423,6 +423,7 @@ impl TxnLog {
             return Err(error);
         };
         current.is_due_to_roll = false;
+        self.durable_end.cancel_announcement();
         // Warn only once per file, because above the size limit every batch tries to roll again.
         if !current.has_failed_to_roll {
             current.has_failed_to_roll = true;

@@ -525,10 +525,10 @@ fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
         store.reread_evidence().utf8_epoch()
     };
     let start_member = |server, store: &Store| {
-        common::start_as(&store, Some(server)).unwrap();
+        common::start_as(store, Some(server)).unwrap();
     };
     let start_standalone = |store: &Store| {
-        common::start_alone(&store).unwrap();
+        common::start_alone(store).unwrap();
     };
     let accepted = Path::new("/data/version-2/acceptedEpoch");
 
@@ -617,7 +617,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_ne!(committed.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
-        common::start_as(&store, Some(server)).unwrap()
+        common::start_as(store, Some(server)).unwrap()
     };
     assert_eq!(load(&disk, 1).state().standing(), Standing::New, "a single server's files");
     let epochs = open(&disk).unwrap().store.epochs();

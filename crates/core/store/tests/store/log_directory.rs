@@ -55,7 +55,7 @@ fn last(disk: &SimDisk, at: &Directories) -> Result<i64, String> {
 }
 
 fn standing(store: &Store) -> Outcome<Standing> {
-    Ok(common::start_as(&store, Some(1))?.state().standing())
+    Ok(common::start_as(store, Some(1))?.state().standing())
 }
 
 fn write(store: &Store, zxids: impl Iterator<Item = i64>, force_sync: bool) -> Outcome<TxnLog> {

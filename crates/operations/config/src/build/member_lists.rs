@@ -3,8 +3,11 @@
 
 use std::path::Path;
 
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::RealDisk;
 use oxkeeper_store::disk::Stored;
-use oxkeeper_store::names::{MEMBERS, VERSION_DIRECTORY};
+use oxkeeper_store::format::epoch_record::parse_epoch;
+use oxkeeper_store::names::{CURRENT_EPOCH, MEMBERS, VERSION_DIRECTORY};
 use oxkeeper_zab::{Config, MembershipRecord, Sid};
 
 use super::Loader;
@@ -102,13 +105,19 @@ impl Loader {
         // A reconfiguration or an operator has written a dynamic file, unless zoo.cfg names one from
         // before the ensemble grew.
         let has_dynamic_file = self.dynamic_file.is_some();
-        match dynamic::read_recorded_membership(&data_dir.join(VERSION_DIRECTORY).join(MEMBERS)) {
-            Stored::Valid(record) => {
-                let is_committed = self.get(rows::RECONFIG_ENABLED)
-                    && record.configs().all(|config| config.voters().eq([voter]));
-                is_committed || (has_dynamic_file && !record.outdates(members))
-            }
-            Stored::Missing | Stored::Corrupt | Stored::Unreadable(_) => has_dynamic_file,
-        }
+        let directory = data_dir.join(VERSION_DIRECTORY);
+        let Stored::Valid(record) = dynamic::read_recorded_membership(&directory.join(MEMBERS))
+        else {
+            return has_dynamic_file;
+        };
+
+        // An edit leaves the record alone, so one from an earlier epoch may be out of date.
+        let epoch = Stored::read(&RealDisk, &directory.join(CURRENT_EPOCH), parse_epoch);
+        let is_current = |config: &Config| {
+            let since = i64::from(Zxid(config.version.cast_signed()).epoch());
+            matches!(epoch, Stored::Valid(epoch) if epoch == since)
+        };
+        let has_shrunk = record.configs().all(|it| it.voters().eq([voter]) && is_current(it));
+        has_shrunk || (has_dynamic_file && !record.outdates(members))
     }
 }
