@@ -367,8 +367,8 @@ pub struct Cluster {
     read_checker: ReadYourWritesChecker,
     /// The number of roles that members have begun.
     role_count: u64,
-    /// The ensemble began with one former member, and the others had lost their disks.
-    has_survivor: bool,
+    /// The run began with an earlier ensemble, of which a quorum had lost its data.
+    began_with_lost_disks: bool,
     /// The members began with a backup beside their old epoch files.
     is_restored: bool,
     /// A reconfiguration that a client is to ask for.

@@ -126,7 +126,7 @@ impl Cluster {
             self.oracle.set_initial_history(earlier.committed, earlier.origin);
             self.oracle.restore_point = Some(self.oracle.last_committed());
         }
-        self.has_survivor = initial_state == Survivor;
+        self.began_with_lost_disks = matches!(initial_state, Survivor | Emptied);
         self.is_restored = matches!(initial_state, RestoredWithOldEpochs | Emptied);
     }
 

@@ -185,7 +185,7 @@ impl Cluster {
             max_timeout_ms: 0,
             read_checker: ReadYourWritesChecker::default(),
             role_count: 0,
-            has_survivor: false,
+            began_with_lost_disks: false,
             is_restored: false,
             pending_reconfig: None,
             isolates_next_leader: false,

@@ -75,7 +75,7 @@ impl Cluster {
             + self.report[Counter::FileReplacements]
             + self.report.faults[FaultKind::Corruption as usize];
         // With an oracle, one voter is a quorum, even if it is only late for the first start.
-        let is_explained = self.has_survivor || losses > 0 || self.oracle_voter.is_some();
+        let is_explained = self.began_with_lost_disks || losses > 0 || self.oracle_voter.is_some();
         assert!(is_explained, "seed {}: member {host} reports lost disks", self.scenario.seed);
         self.report[Counter::ReportedLosses] += 1;
     }
