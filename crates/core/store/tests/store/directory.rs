@@ -617,7 +617,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_ne!(committed.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
-        common::start_as(store, Some(server)).unwrap()
+        common::start_as(&store, Some(server)).unwrap()
     };
     assert_eq!(load(&disk, 1).state().standing(), Standing::New, "a single server's files");
     let epochs = open(&disk).unwrap().store.epochs();
