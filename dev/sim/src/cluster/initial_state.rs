@@ -126,6 +126,10 @@ impl Cluster {
             self.oracle.set_initial_history(earlier.committed, earlier.origin);
             self.oracle.restore_point = Some(self.oracle.last_committed());
         }
+        // The empty voters must wait for it (`founded-by-all-voters`).
+        if initial_state == Survivor {
+            self.hosts[0].restart_at_ms = self.now.mono_ms + self.random.below(5_000);
+        }
         self.began_with_lost_disks = matches!(initial_state, Survivor | Emptied);
         self.is_restored = matches!(initial_state, RestoredWithOldEpochs | Emptied);
     }

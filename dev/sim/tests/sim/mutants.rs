@@ -53,7 +53,7 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
         Mutant::KeptOverSnapshot => &[(FaultKind::ConnectionReset, 150)],
         Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::FileReplacement, 60)],
         Mutant::StaleReportCounts => &[(FaultKind::Partition, 100), (FaultKind::SlowDisk, 150)],
-        Mutant::NewcomerCounts | Mutant::GapVotes | Mutant::EmptyMajorityFounds => &[
+        Mutant::NewcomerCounts | Mutant::GapVotes => &[
             (FaultKind::FileReplacement, 150),
             (FaultKind::Kill, 800),
             (FaultKind::Partition, 800),
