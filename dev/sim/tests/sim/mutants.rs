@@ -41,7 +41,7 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
         }
         Mutant::SyncNotConfirmed => &[(FaultKind::Isolation, 200)],
         Mutant::PostponedByTicks => &[(FaultKind::Pause, 300)],
-        Mutant::TailPartlyRewritten | Mutant::SyncRetried => {
+        Mutant::TailPartlyRewritten | Mutant::SyncRetried | Mutant::PageCacheTrusted => {
             &[(FaultKind::FsyncError, 200), (FaultKind::PowerCut, 400)]
         }
         Mutant::SnapshotNotCut => {
@@ -50,10 +50,11 @@ fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
         Mutant::HandedOverEarly => {
             &[(FaultKind::LeadershipTransfer, 100), (FaultKind::SlowDisk, 200)]
         }
+        Mutant::FedUncommitted => &[(FaultKind::SlowDisk, 150), (FaultKind::Kill, 300)],
         Mutant::KeptOverSnapshot => &[(FaultKind::ConnectionReset, 150)],
         Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::FileReplacement, 60)],
         Mutant::StaleReportCounts => &[(FaultKind::Partition, 100), (FaultKind::SlowDisk, 150)],
-        Mutant::NewcomerCounts | Mutant::GapVotes => &[
+        Mutant::NewcomerCounts | Mutant::GapVotes | Mutant::EmptyMajorityFounds => &[
             (FaultKind::FileReplacement, 150),
             (FaultKind::Kill, 800),
             (FaultKind::Partition, 800),
