@@ -137,12 +137,12 @@ impl Ensemble {
     }
 
     /// Starts a new ensemble with only these members, and waits until they serve.
-    pub fn found_with(&mut self, members: &[usize]) {
+    fn found_with(&mut self, members: &[usize]) {
         for &index in members {
             // Empty servers wait for all voters, except on loopback addresses.
             let data = self.members[index].server.data_directory();
             if !self.site.hosts[index].is_loopback() && !data.join("version-2").exists() {
-                fs::write(data.join("initialize"), "").expect("a file");
+                self.initialize(index);
             }
         }
         self.start_stopped(members);
@@ -223,6 +223,12 @@ impl Ensemble {
         let mut options = self.options_of(index);
         options.lines.retain(|(key, _)| !key.starts_with("server.") && key != "peerType");
         Server::prepare(subject, &options, &self.members[index].server.directory)
+    }
+
+    /// Creates a member's file `initialize`, which lets it start once without the other voters.
+    pub fn initialize(&self, index: usize) {
+        let data = self.members[index].server.data_directory();
+        fs::write(data.join("initialize"), "").expect("a file");
     }
 
     /// Restores a member's zoo.cfg.

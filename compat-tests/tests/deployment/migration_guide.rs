@@ -271,6 +271,7 @@ fn status_fails_on_a_member_that_runs_standalone() {
     assert_outcome(status(&addresses), 0, "standalone");
 
     ensemble.terminate(2);
+    ensemble.initialize(2);
     let mut standalone = ensemble.standalone(2, Oxkeeper);
     standalone.restart();
     let split = format!("critical: split brain: {} runs standalone", standalone.address());

@@ -320,6 +320,7 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
     }
 
     for index in [1, 0] {
+        ensemble.initialize(index);
         let mut standalone = ensemble.standalone(index, after);
         standalone.spawn();
         standalone.wait_until_serving();

@@ -59,6 +59,7 @@ fn a_standalone_server_grows_into_an_ensemble_with_its_data() {
     writer.write(10);
     stop(&mut ensemble, &[0, 1]);
     ensemble.remove_data(1);
+    ensemble.initialize(0);
     let mut standalone = ensemble.standalone(0, server_under_test());
     standalone.spawn();
     standalone.wait_until_serving();
