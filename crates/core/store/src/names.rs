@@ -23,7 +23,7 @@ pub const LOCK: &str = "oxkeeper.lock";
 pub const RESERVE: &str = "oxkeeper.reserve";
 /// Says that the last log was closed, or fsynced up to some offset.
 pub const CLEAN_MARKER: &str = "oxkeeper.clean";
-/// A member's checksummed epochs and last committed zxid ([`crate::recovery::standing`]).
+/// A member's checksummed epochs and last committed zxid ([`crate::format::epoch_record`]).
 pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
 /// Describes a restored state until a server has served it ([`crate::restore_marker`]).
 pub const RESTORE_MARKER: &str = "oxkeeper.restored";

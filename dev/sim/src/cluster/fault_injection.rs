@@ -296,6 +296,10 @@ impl Cluster {
         {
             return;
         }
+        // Until the first leader, one server may have the only copy of an earlier history.
+        if self.oracle.restore_point.is_some() && self.oracle.leaders_established == 0 {
+            return;
+        }
 
         self.stop_server(host, None);
         let disk = &self.hosts[host].disk;

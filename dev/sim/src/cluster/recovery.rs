@@ -154,6 +154,7 @@ impl Cluster {
             let is_unsettled = |member: &Member| {
                 let peer = member.peer();
                 peer.standing() != Standing::Whole
+                    || peer.bootstrap_wait().is_some()
                     || [peer.config(), peer.last_seen_config()].map(|it| it.version)
                         != [config.version; 2]
             };

@@ -57,21 +57,18 @@ impl Cluster {
         let is_all_running = voters.len() == self.hosts.len();
         let is_electing = is_all_running && !self.hosts.iter().any(Host::is_serving);
         let is_split = is_electing && self.has_pending_config() && !can_elect(&voters);
+
+        // Empty servers need even the voter that has lost its vote (`founded-by-all-voters`).
+        let has_gap = |voter: &Voter<'_>| voter.history.1 < Zxid::ZERO;
+        let is_founding_blocked = voters.iter().all(|it| it.history <= (0, Zxid::ZERO))
+            && voters.iter().any(|it| it.active.is_voter(it.sid) && has_gap(it));
+
         let has_lost_member = voters.iter().any(|it| !has_data(it.sid));
         voters.retain(|it| has_data(it.sid));
 
-        // Empty servers need even the voter that has lost its vote (`founded-by-all-voters`).
-        let has_gap = |sid: Sid| {
-            let member = self.hosts[sid.0 as usize - 1].member.as_ref();
-            member.is_some_and(|member| member.peer().standing() == Standing::Gap)
-        };
-        let is_founding_blocked = is_electing
-            && voters.iter().all(|it| it.history == (0, Zxid::ZERO))
-            && self.oracle.config().voters().any(has_gap);
-
         let excuse = if is_split {
             Counter::StuckInReconfiguration
-        } else if is_electing && has_lost_member && (is_founding_blocked || !can_elect(&voters)) {
+        } else if is_electing && (is_founding_blocked || (has_lost_member && !can_elect(&voters))) {
             Counter::StuckWithoutData
         } else {
             let seed = self.scenario.seed;

@@ -49,8 +49,8 @@ pub struct Evidence {
     pub had_other_quorum: bool,
     /// The rescue snapshots of a standalone server, the newest first.
     pub rescue_snapshots: Vec<RescueSnapshot>,
-    /// Logs of two histories. They are sought only if the record [suggests
-    /// them](Evidence::suggests_mixed_logs), because that reads all logs.
+    /// Logs of two histories. They are sought only if the record suggests them, because that reads
+    /// all logs.
     pub mixed_logs: Option<MixedLogs>,
 }
 

@@ -1,5 +1,5 @@
 //! Replaces the history of a server by a leader's snapshot or by a restored one, through an
-//! [adoption](crate::adoption).
+//! [adoption].
 //!
 //! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
 //! removes them only if the new history reaches at least as far (`replaced-data-is-kept`).

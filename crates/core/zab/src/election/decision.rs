@@ -146,9 +146,16 @@ impl Election {
         };
         let awaited = if is_new && vote.zxid == 0 { &self.awaited_voters[..] } else { &[] };
 
+        // A voter without weight cannot win. If a failed first leader has left it a later epoch, it
+        // supports nobody else either, so it need only be empty.
+        let is_empty_bystander = move |sid: Sid| {
+            let own = self.records.get(sid).counted.filter(|it| it.leader == sid);
+            !self.may_lead(sid) && own.is_some_and(|it| it.zxid == 0)
+        };
         // A voter that has stopped since its vote may come back with its disk mounted.
         let supports = move |sid: Sid| {
-            (self.agrees(Tally::Round, sid, vote) || self.agrees(Tally::Decided, sid, vote))
+            let agrees = |tally| self.agrees(tally, sid, vote);
+            (agrees(Tally::Round) || agrees(Tally::Decided) || is_empty_bystander(sid))
                 && !self.is_disconnected(sid)
         };
         awaited.iter().copied().filter(move |sid| *sid != self.me && !supports(*sid))

@@ -175,7 +175,9 @@ impl Leading {
         learner.was_member |= learner.summary.is_none() && current > 0;
         // A learner that wants a snapshot reports zxid 0, so only its summary has the true one.
         let last = learner.summary.map_or(packet.zxid, |summary| summary.last.zxid);
-        if let Some(voters) = &mut shared.empty_voters {
+        // A ZooKeeper learner that has accepted this epoch before does not say which one it has.
+        let is_known = learner.summary.is_some() || current != -1;
+        if let Some(voters) = shared.empty_voters.as_mut().filter(|_| is_known) {
             voters.record(learner.sid, !learner.was_member && last <= Zxid::ZERO);
         }
         // An old learner must turn protection off before it serves.

@@ -58,6 +58,21 @@ fn a_voter_that_has_stopped_since_its_vote_is_awaited() {
     assert_eq!((server.peer.role(), absent_voters(&server)), (Role::Looking, vec![2]));
 }
 
+#[test]
+fn a_voter_without_weight_need_only_be_empty() {
+    let config = Config::parse(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n\
+         group.1=1:2:3\nweight.1=1\nweight.2=0\nweight.3=1",
+    );
+    for (last, role) in [(Zxid::ZERO, Role::Following), (z(1, 4), Role::Looking)] {
+        let mut server = Server::member(1, config.as_ref().unwrap(), empty(), 500);
+        server.notification(2, PeerState::Looking, 2, last, 1);
+        server.notification(3, PeerState::Looking, 3, Zxid::ZERO, 0);
+        server.sleep();
+        assert_eq!(server.peer.role(), role, "{last}");
+    }
+}
+
 /// ZooKeeper and 0.10.0 elect a first leader with any quorum.
 #[test]
 fn an_empty_server_joins_an_empty_leader_without_all_voters_only_if_it_is_established() {
