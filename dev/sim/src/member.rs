@@ -252,6 +252,7 @@ impl Member {
         let mut start_options = start::options(disk, membership.role(), now.wall_ms);
         start_options.open.autocreate_database = options.autocreate;
         start_options.membership = Some(membership.clone());
+        start_options.is_alone_on_purpose = options.auto_reconfig;
         start_options.applied = handoff.and_then(State::applied);
 
         let (started, mut recovery) = start::start(disk, &start_options)?;

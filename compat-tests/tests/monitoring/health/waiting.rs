@@ -166,6 +166,12 @@ fn resolve_diverged_history(case: &str, is_server_right: bool) {
         cluster.spawn(&[0]);
         cluster.servers[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
         cluster.spawn(&[1, 2]);
+
+        let text = "writes after zxid";
+        cluster.servers[0].expect_finding("disks-lost", text, ClientAccess::ReadWrite);
+        cluster.ensemble.assert_same_tree_on_all();
+        cluster.stop(&[0]);
+        cluster.spawn(&[0]);
     } else {
         cluster.servers[2].expect_finding(
             "member-outside:1",

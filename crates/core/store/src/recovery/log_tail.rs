@@ -110,10 +110,12 @@ fn rewrite_log(
     }
 
     let is_protected = file.file.is_protected();
+    let mut first_error = None;
     if !is_protected {
         let Err(error) = repair_in_place(disk, logs, file, tail) else { return Ok(()) };
         // The disk blocks may be bad, and a copy gets new ones.
         log::warn!("Cannot repair {name} in place ({error}); replacing it with a copy");
+        first_error = Some(error);
     }
 
     match log_replacement::prepare(disk, directories, file, tail) {
@@ -127,7 +129,13 @@ fn rewrite_log(
             log::warn!("Not enough disk space to copy {name}; repairing it in place");
             repair_in_place(disk, logs, file, tail)
         }
-        Err(error) => Err(error),
+        // The failed write may be the cause: it can lose records that were only in the page cache.
+        Err(error) => Err(match first_error {
+            Some(first) => {
+                io::Error::new(error.kind(), format!("{error}, after a failed write: {first}"))
+            }
+            None => error,
+        }),
     }
 }
 
