@@ -33,8 +33,18 @@ fn compare(name: &str, writer: Subject, java: Subject, other: Subject) {
     });
     match (expected, actual) {
         (StartOutcome::Tree(expected), StartOutcome::Tree(actual)) => {
+            // Unlike ZooKeeper, a standalone Oxkeeper does not name its former ensemble.
+            let is_config = |line: &str| line.starts_with("/zookeeper/config: ");
+            let has_list = |tree: &[String]| {
+                tree.iter().any(|line| is_config(line) && line.contains("server.1="))
+            };
+            let is_cleared = other == Subject::Oxkeeper && has_list(&expected);
+            assert!(!(is_cleared && has_list(&actual)), "{other} serves the old server list");
+
             for (expected, actual) in expected.iter().zip(&actual) {
-                assert_eq!(expected, actual, "{java} and {other}");
+                if !(is_cleared && is_config(expected)) {
+                    assert_eq!(expected, actual, "{java} and {other}");
+                }
             }
             assert_eq!(expected.len(), actual.len(), "{java} and {other}");
         }
